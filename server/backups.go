@@ -31,6 +31,14 @@ type Backups struct {
 
 func (b Backups) enabled() bool { return b.Dir != "" || b.Bucket != nil }
 
+// recipient returns the public key, "" without one.
+func (b Backups) recipient() string {
+	if b.Keys == nil {
+		return ""
+	}
+	return b.Keys.Public()
+}
+
 func (b Backups) validate() error {
 	switch {
 	case !b.enabled():

@@ -200,10 +200,11 @@ func NewWithContext(ctx context.Context, cfg Config) (_ *Server, err error) {
 		XDS: &musterv1.XDSPort{
 			Address: s.xdsLn.Addr().String(), Tls: s.xdsTLS != nil, ClientCertificates: cfg.XDSTLS.ClientCAFile != "",
 		},
-		Servers:        s.members,
-		OwnAuthority:   own != nil,
-		DiscoveryHosts: cfg.DiscoveryHosts,
-		CheckServers:   s.present.checkServers,
+		BackupRecipient: cfg.Backups.recipient(),
+		Servers:         s.members,
+		OwnAuthority:    own != nil,
+		DiscoveryHosts:  cfg.DiscoveryHosts,
+		CheckServers:    s.present.checkServers,
 
 		AllowXDSResources: cfg.AllowXDSResources,
 

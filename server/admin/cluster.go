@@ -108,7 +108,7 @@ func (s *Service) GetClusterStatus(ctx context.Context, _ *musterv1.GetClusterSt
 		ServerId: st.ID, Version: s.cfg.Version, Role: st.Role, LeaderId: st.Leader, LeaderAddress: st.LeaderAddress,
 		Ready: true, Term: st.Term, CommitIndex: st.CommitIndex, AppliedIndex: st.AppliedIndex, SnapshotIndex: st.SnapshotIndex,
 		Epoch: st.Epoch, Voters: uint32(st.Voters), NonVoters: uint32(st.NonVoters),
-		LogBytes: st.LogBytes, FreeBytes: st.FreeBytes, DiskFull: st.DiskFull,
+		LogBytes: st.LogBytes, FreeBytes: st.FreeBytes, DiskFull: st.DiskFull, BackupRecipient: s.cfg.BackupRecipient,
 	}
 	if st.Voters > 0 {
 		resp.FaultTolerance = uint32((st.Voters - 1) / 2)

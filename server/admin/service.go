@@ -106,6 +106,8 @@ type Config struct {
 	// leader. A repeatable request is sent again when the outcome of an attempt is unknown;
 	// otherwise the error wraps raftstore.ErrUnknown.
 	Forward func(ctx context.Context, repeatable bool, req *musterv1.WriteRequest) (*musterv1.WriteResponse, error)
+	// BackupRecipient is the public key of the scheduled backups, "" without one.
+	BackupRecipient string
 	// Plugins checks plugin configurations.
 	Plugins resource.PluginSet
 	// Matcher finds the routes of requests for TraceRequest, which is unimplemented if it is nil.

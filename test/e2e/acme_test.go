@@ -87,7 +87,7 @@ func TestACME_RestoresAndRollbacksKeepTheRenewedCertificate(t *testing.T) {
 	c := startAcmeCluster(t, startCA(t, pebble.Config{}), 1, "").withAllPlanes()
 	first := c.obtain(shopName)
 	before := fmt.Sprint("r", c.apply("consumers: [{username: before}]"))
-	c.run("backup", "save", c.path("backup"))
+	c.run("backup", "save", "--plaintext", c.path("backup"))
 	renewed := c.renew(shopName, first)
 
 	stop := c.startTraffic(poolOf(renewed), shopName)
@@ -109,7 +109,7 @@ func TestACME_RestoresAndRollbacksKeepTheRenewedCertificate(t *testing.T) {
 func TestACME_NewServersTakeTheRecordsOfABackup(t *testing.T) {
 	old := startAcmeCluster(t, startCA(t, pebble.Config{}), 1, "").withGateway()
 	certificate := old.obtain(shopName)
-	old.run("backup", "save", old.path("backup"))
+	old.run("backup", "save", "--plaintext", old.path("backup"))
 	old.cluster.Members[0].Kill()
 
 	c := startAcmeCluster(t, old.ca, 1, "")
@@ -195,7 +195,7 @@ func TestACME_TheWayBackFailsNoHandshake(t *testing.T) {
 
 	c.apply(c.run("acme", "export"), "--wait")
 	c.run("acme", "forget", "ca", "--yes")
-	c.run("backup", "save", c.path("backup"))
+	c.run("backup", "save", "--plaintext", c.path("backup"))
 
 	server := c.cluster.Members[0]
 	c.check(server.Stop())

@@ -88,7 +88,7 @@ func TestACME_NoKeyIsShownOrStoredInPlaintext(t *testing.T) {
 	c.awaitState(failing, stateFailing, "")
 
 	// An unencrypted backup has all keys, including the account's.
-	backup := c.run("backup", "save", "-")
+	backup := c.run("backup", "save", "--plaintext", "-")
 	st, err := raftstore.ReadSnapshot(strings.NewReader(backup))
 	c.check(err)
 	keys := regexp.MustCompile(`-----BEGIN [A-Z ]*PRIVATE KEY-----\n[\w+/=\n]+-----END [A-Z ]+-----\n`).FindAllString(backup, -1)

@@ -92,7 +92,7 @@ func TestACME_ThePreviousReleaseGoesOnWithTheRecords(t *testing.T) {
 	issuer := issuerEntry("ca", c.ca, "")
 	c.setManagers(strings.Replace(issuer, c.ca.URL, c.ca.URL+"x", 1))
 	c.awaitState(shopName, stateFailing, "404")
-	c.run("backup", "save", c.path("backup"))
+	c.run("backup", "save", "--plaintext", c.path("backup"))
 
 	server := c.cluster.Members[0]
 	c.check(server.Stop())

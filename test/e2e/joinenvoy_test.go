@@ -54,7 +54,11 @@ func TestJoin_BootstrapEnvoy(t *testing.T) {
 		return p.Output
 	}
 	admin, server, relay := loopback(base+7443), loopback(base+7943), loopback(base+7960)
-	key := await(`mst-\S+`, start("server", "--server-id", "a", "--bootstrap", "--admin-addr", admin, "--xds-addr", server, "--certificate-lifetime", "30s"))
+	await(`admin on`, start("server", "--server-id", "a", "--bootstrap", "--admin-addr", admin, "--xds-addr", server, "--certificate-lifetime", "30s"))
+	key := await(`mst-\S+`, func() string {
+		text, _ := os.ReadFile(filepath.Join(dir, "server", "first-api-key")) // await reports a missing key
+		return string(text)
+	})
 	cli := func(key string, args ...string) func() string {
 		return func() string {
 			var said strings.Builder

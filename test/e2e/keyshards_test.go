@@ -77,7 +77,7 @@ func (s *shardSite) command(args ...string) {
 
 func (s *shardSite) backup() (file string) {
 	file = filepath.Join(s.t.TempDir(), "backup")
-	s.command("backup", "save", file)
+	s.command("backup", "save", "--plaintext", file)
 	return file
 }
 

@@ -207,7 +207,7 @@ func (u *upgradeSite) compareStates() (agreed *state.State) {
 	u.await("the servers have the same state", func() error {
 		byDigest := map[state.Digest][]string{}
 		for i, addr := range u.api.AdminAddrs {
-			backup, err := u.poll("backup", "save", "-", "--stale", "--addr", addr)
+			backup, err := u.poll("backup", "save", "--plaintext", "-", "--stale", "--addr", addr)
 			if err != nil {
 				return err
 			}

@@ -142,8 +142,13 @@ func TestTheGatewayInOneFileFollowsAGroupAndOutlivesItsServer(t *testing.T) {
 	var admin, xds string
 	l.eventually("the server says where it is", func() (bool, error) {
 		text := said.String()
-		if _, rest, ok := strings.Cut(text, "  mst-"); ok {
-			l.vars["MUSTER_API_KEY"] = "mst-" + strings.Fields(rest)[0]
+		if _, rest, ok := strings.Cut(text, "The first API key is in "); ok {
+			file, _, _ := strings.Cut(rest, ".\n")
+			key, err := os.ReadFile(file)
+			if err != nil {
+				return false, err
+			}
+			l.vars["MUSTER_API_KEY"] = strings.TrimSpace(string(key))
 		}
 		_, rest, ok := strings.Cut(text, "admin on ")
 		if !ok {

@@ -64,7 +64,7 @@ func (s *site) checkClaimsAreGone(ctx context.Context) error {
 	if s.ca == nil {
 		return nil
 	}
-	backup, err := s.cli.CLI(ctx, "", "backup", "save", "-")
+	backup, err := s.cli.CLI(ctx, "", "backup", "save", "--plaintext", "-")
 	if err != nil {
 		return err
 	}

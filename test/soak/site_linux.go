@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -192,15 +191,12 @@ func (s *site) startServers(ctx context.Context) error {
 
 // signIn takes the API key and the CA from the first server.
 func (s *site) signIn(first *process) error {
-	log, err := os.ReadFile(first.log)
+	key, err := os.ReadFile(filepath.Join(first.dir, "first-api-key"))
 	if err != nil {
 		return err
 	}
-	s.cli.Key = string(regexp.MustCompile(`mst-[\w-]+`).Find(log))
+	s.cli.Key = strings.TrimSpace(string(key))
 	s.cli.Home, s.cli.CAFile = s.dir, filepath.Join(first.dir, "tls", "ca.pem")
-	if s.cli.Key == "" {
-		return errors.New("it printed no API key")
-	}
 	return nil
 }
 

@@ -139,7 +139,7 @@ func TestAcme_ANameWithoutACertificateShowsEverywhereAndItsKeyNowhere(t *testing
 	write("owned.yaml", "ssls: [{id: owned, snis: [shop.example.com], acme: le}]")
 	_, said, _ := background(t, dir, nil, "server", "--server-id", "a", "--data-dir", "a", "--bootstrap", "--insecure", "--secrets-file", "secrets.yaml",
 		"--admin-addr", "127.0.0.1:0", "--xds-addr", "127.0.0.1:0")
-	vars := map[string]string{"MUSTER_API_KEY": said.await(t, `mst-[\w-]+`)[0], "MUSTER_ADDR": said.await(t, `admin on (\S+),`)[1]}
+	vars := map[string]string{"MUSTER_API_KEY": said.firstKey(t), "MUSTER_ADDR": said.await(t, `admin on (\S+),`)[1]}
 	expect := func(code int, pattern, command string) (stdout string) {
 		t.Helper()
 		got, stdout, stderr := run(t, dir, vars, strings.Fields(command)...)

@@ -108,7 +108,7 @@ func TestCA_RetireForceClosesConnections(t *testing.T) {
 	m.server()
 	m.storeSecret()
 	m.token("data-plane")
-	m.says(0, "", "backup", "save", "before.snap")
+	m.says(0, "", "backup", "save", "--plaintext", "before.snap")
 	// With certificate files a gateway does not renew.
 	token := m.token("data-plane")
 	_, stop := m.gateway("fixed", m.xds, "--join-token", token)
@@ -148,7 +148,7 @@ func TestSnapshotRestore_NewServersKeepTheFleet(t *testing.T) {
 	m.storeSecret()
 	m.gateway("site", xds, "--join-token", m.token("data-plane"))
 	m.change(1)
-	m.says(0, "", "backup", "save", "b.snap")
+	m.says(0, "", "backup", "save", "--plaintext", "b.snap")
 	m.says(0, "epoch is now 2", "backup", "restore", "b.snap", "--yes")
 	m.change(1)
 	stop()

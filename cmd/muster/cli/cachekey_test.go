@@ -23,7 +23,7 @@ func TestCacheKey_FromEnvironmentOrFile(t *testing.T) {
 		}
 	}
 	_, said, stopServer := background(t, dir, nil, "server", "--config", "server.yaml")
-	vars := map[string]string{"MUSTER_API_KEY": said.await(t, `shown once[^\n]*\n  (mst-\S+)`)[1]}
+	vars := map[string]string{"MUSTER_API_KEY": said.firstKey(t)}
 	addrs := said.await(t, `admin on (\S+), xDS on (\S+)\.`)
 	vars["MUSTER_ADDR"] = addrs[1]
 	if code, _, stderr := run(t, dir, vars, "group", "create", "default"); code != 0 {

@@ -77,7 +77,7 @@ func TestCertificateRevoke_ShutsOutAtServersAndRelays(t *testing.T) {
 	far, stopFar := m.gateway("far", lower, "--join-token", planes)
 	m.gateway("other", lower, "--join-token", planes)
 	m.change(3)
-	m.says(0, "", "backup", "save", "before.snap")
+	m.says(0, "", "backup", "save", "--plaintext", "before.snap")
 
 	m.says(0, "do not know data-plane/naer", "certificate", "revoke", "data-plane/naer")
 	for id, said := range map[string]*lines{"near": near, "far": far} {
@@ -145,7 +145,7 @@ func TestSnapshotRestore_ShutsOutALaterGroupWithTheSameID(t *testing.T) {
 			m := newMachine(t)
 			m.server()
 			m.storeSecret()
-			m.says(0, "", "backup", "save", "b.snap")
+			m.says(0, "", "backup", "save", "--plaintext", "b.snap")
 			join := func(id string) {
 				_, stop := m.gateway(id, m.xds, "--join-token", m.token("data-plane"))
 				m.change(1)

@@ -64,7 +64,7 @@ func (c *testCluster) start(id string, args ...string) {
 		"--admin-addr", ports.Addr(c.t), "--xds-addr", "127.0.0.1:0", "--raft-addr", ports.Addr(c.t), "--promote-after", "200ms"}, slices.Concat(c.flags, args)...)
 	_, said, stop := background(c.t, c.dir, nil, args...)
 	if _, ok := c.vars["MUSTER_API_KEY"]; !ok {
-		c.vars["MUSTER_API_KEY"] = said.await(c.t, `shown once[^\n]*\n  (mst-\S+)`)[1]
+		c.vars["MUSTER_API_KEY"] = said.firstKey(c.t)
 	}
 	c.members[id] = member{id, said.await(c.t, `admin on (\S+),`)[1], said, stop}
 	var addrs []string
@@ -242,23 +242,23 @@ func TestSnapshot_SaveAndRestore(t *testing.T) {
 	c.write("one.yaml", "consumers:\n- username: kept\n")
 	c.write("two.yaml", "consumers:\n- username: late\n")
 	c.muster("apply", "-f", "one.yaml")
-	if out := c.muster("backup", "save", "a.snap"); !strings.Contains(out, "1 group, 1 resource of epoch 1") {
+	if out := c.muster("backup", "save", "--plaintext", "a.snap"); !strings.Contains(out, "1 group, 1 resource of epoch 1") {
 		t.Errorf("save: %s", out)
 	}
 	file := filepath.Join(c.dir, "a.snap")
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("the backup is %v, %v", info, err)
 	}
-	if said := c.fails(cmdline.ExitConflict, "backup", "save", "a.snap"); !strings.Contains(said, "--overwrite") {
+	if said := c.fails(cmdline.ExitConflict, "backup", "save", "--plaintext", "a.snap"); !strings.Contains(said, "--overwrite") {
 		t.Errorf("save over a file: %s", said)
 	}
-	c.muster("backup", "save", "a.snap", "--overwrite")
+	c.muster("backup", "save", "--plaintext", "a.snap", "--overwrite")
 	good, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	// The checksum leaves out the audit records, to which each save adds one.
-	c.write("stdout.snap", c.muster("backup", "save", "-"))
+	c.write("stdout.snap", c.muster("backup", "save", "--plaintext", "-"))
 	checksum := regexp.MustCompile(`checksum +\w{64}`)
 	if got, want := c.muster("backup", "inspect", "stdout.snap"), c.muster("backup", "inspect", "a.snap"); !checksum.MatchString(got) || checksum.FindString(got) != checksum.FindString(want) {
 		t.Errorf("saved to stdout:\n%s\nsaved to a file:\n%s", got, want)
@@ -267,7 +267,7 @@ func TestSnapshot_SaveAndRestore(t *testing.T) {
 		t.Errorf("inspect: %s", out)
 	}
 	// A save that fails leaves nothing behind.
-	c.fails(cmdline.ExitInvalid, "backup", "save", "nowhere/a.snap")
+	c.fails(cmdline.ExitInvalid, "backup", "save", "--plaintext", "nowhere/a.snap")
 	c.muster("apply", "-f", "two.yaml")
 
 	for name, data := range map[string][]byte{
@@ -323,8 +323,8 @@ func TestServers_FindsOneThatCanServe(t *testing.T) {
 	c.muster("apply", "-f", "one.yaml", "--request-timeout", "1h")
 	c.muster("get", "consumer/kept", "--request-timeout", "1h")
 	// What only one with a leader can tell is asked of one.
-	c.muster("backup", "save", "a.snap")
-	if out := c.muster("backup", "save", "-"); len(out) == 0 {
+	c.muster("backup", "save", "--plaintext", "a.snap")
+	if out := c.muster("backup", "save", "--plaintext", "-"); len(out) == 0 {
 		t.Error("nothing was saved")
 	}
 	c.prints(3, "READY", "cluster", "peers")
@@ -336,7 +336,7 @@ func TestClusterPeers_NamesServersToJoin(t *testing.T) {
 	dir := t.TempDir()
 	_, said, _ := background(t, dir, nil, "server", "--server-id", "a", "--data-dir", "a", "--insecure", "--bootstrap",
 		"--servers", "127.0.0.1:1", "--admin-addr", "127.0.0.1:0", "--xds-addr", "127.0.0.1:0", "--raft-addr", "127.0.0.1:0")
-	vars := map[string]string{"MUSTER_API_KEY": said.await(t, `(mst-\S+)`)[1], "MUSTER_ADDR": said.await(t, `admin on (\S+),`)[1]}
+	vars := map[string]string{"MUSTER_API_KEY": said.firstKey(t), "MUSTER_ADDR": said.await(t, `admin on (\S+),`)[1]}
 	for range 600 {
 		code, _, peers := run(t, dir, vars, "cluster", "peers")
 		if code == 0 && strings.Contains(peers, "keeps trying to join") && strings.Contains(peers, "\n  127.0.0.1:1: ") {
@@ -367,7 +367,7 @@ func TestServers_IgnoresRemovedServer(t *testing.T) {
 			strings.Contains(c.muster("cluster", "status"), "2 voters; 0 may fail")
 	})
 	began := time.Now()
-	c.muster("backup", "save", "a.snap")
+	c.muster("backup", "save", "--plaintext", "a.snap")
 	c.muster("group", "get", "default")
 	if took := time.Since(began); *timed && took > 20*time.Second { // after which the removed one would give up
 		t.Errorf("that took %s", took)
@@ -385,20 +385,20 @@ func TestCluster_CommandsWithoutAMajority(t *testing.T) {
 	c.eventually("there is no leader", func() bool {
 		return strings.Contains(c.muster("cluster", "status"), "3 voters, 1 reachable; NO QUORUM")
 	})
-	for _, args := range [][]string{{"apply", "-f", "one.yaml"}, {"group", "list"}, {"backup", "save", "a.snap"}} {
+	for _, args := range [][]string{{"apply", "-f", "one.yaml"}, {"group", "list"}, {"backup", "save", "--plaintext", "a.snap"}} {
 		said := c.fails(cmdline.ExitUnavailable, append(args, "--request-timeout", "1h")...) // it must not wait for that
 		if !strings.Contains(said, "there is no leader: 1 of 3 voters is reachable") || !strings.Contains(said, "muster cluster peers") {
 			t.Errorf("%s:\n%s", args, said)
 		}
 	}
-	c.muster("backup", "save", "stale.snap", "--stale")
+	c.muster("backup", "save", "--plaintext", "stale.snap", "--stale")
 	for _, out := range []string{c.muster("backup", "inspect", "stale.snap"), c.muster("dump", "--stale")} {
 		if !strings.Contains(out, "without a quorum") || !strings.Contains(out, "default") {
 			t.Errorf("it lacks the mark or the group:\n%s", out)
 		}
 	}
 	// Without waiting, the command says what is missing.
-	if said := c.fails(cmdline.ExitTimeout, "backup", "save", "a.snap", "--request-timeout", "1ns"); !strings.Contains(said, "no response within 1ns") {
+	if said := c.fails(cmdline.ExitTimeout, "backup", "save", "--plaintext", "a.snap", "--request-timeout", "1ns"); !strings.Contains(said, "no response within 1ns") {
 		t.Errorf("a short time:\n%s", said)
 	}
 }

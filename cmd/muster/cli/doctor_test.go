@@ -77,7 +77,7 @@ func TestDoctor_AClusterThatLosesItsQuorum(t *testing.T) {
 		})
 	}
 	finds(cmdline.ExitOK, `OK +quorum +\w leads, 3 of 3`, `OK +servers`, `OK +clocks`, `WARN +backups`, `\nshop +\d`)
-	c.muster("backup", "save", "manual.snap")
+	c.muster("backup", "save", "--plaintext", "manual.snap")
 	finds(cmdline.ExitOK, `OK +backups +muster backup save last ran`)
 
 	c.muster("group", "update", "private", "--min-data-planes", "1")

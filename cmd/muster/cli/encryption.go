@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -71,6 +72,26 @@ func (s *snapshotStream) encryptTo(w io.Writer, keys *atrest.Keys) (*musterv1.Sn
 		return nil, nil, err
 	}
 	return info, back, secret.Close()
+}
+
+// serversRecipient returns the key of the scheduled backups, and a usage error if the responding server names none.
+func (c *client) serversRecipient(ctx context.Context) (*atrest.Keys, error) {
+	status, err := c.Cluster.GetClusterStatus(ctx, &musterv1.GetClusterStatusRequest{})
+	if err != nil {
+		return nil, err
+	}
+	if status.GetBackupRecipient() == "" {
+		return nil, &cmdline.UsageError{
+			Err: fmt.Errorf("a backup has every secret, and server %s names no backup_recipient to encrypt it to", status.GetServerId()),
+			Try: "--recipient age1..., --passphrase-file FILE, or --plaintext",
+		}
+	}
+	keys, err := atrest.PublicKey(status.GetBackupRecipient())
+	if err != nil {
+		return nil, fmt.Errorf("backup_recipient of server %s: %w", status.GetServerId(), err)
+	}
+	c.App.Say("Encrypting to the servers' backup_recipient, %s.", status.GetBackupRecipient())
+	return keys, nil
 }
 
 // decrypted returns the plaintext of a snapshot, which may be in clear. keys may be nil.

@@ -38,7 +38,7 @@ func (m *machine) server(flags ...string) (said *lines, stop func() int) {
 	addrs := said.await(m.t, `admin on (\S+), xDS on (\S+)\.`)
 	m.vars["MUSTER_ADDR"], m.vars["MUSTER_CA_FILE"], m.xds = "https://"+addrs[1], "a/tls/ca.pem", addrs[2]
 	if m.vars["MUSTER_API_KEY"] == "" {
-		m.vars["MUSTER_API_KEY"] = said.await(m.t, `mst-\S+`)[0]
+		m.vars["MUSTER_API_KEY"] = said.firstKey(m.t)
 	}
 	return said, stop
 }
@@ -162,7 +162,9 @@ func TestSnapshot_EncryptedOpensElsewhere(t *testing.T) {
 	m.must(err)
 	m.server()
 	m.storeSecret()
-	m.says(0, "is not encrypted", "backup", "save", "clear.snap")
+	m.says(cmdline.ExitInvalid, "or --plaintext", "backup", "save", "clear.snap")
+	m.says(cmdline.ExitInvalid, "cannot be combined", "backup", "save", "clear.snap", "--plaintext", "--recipient", key.Recipient().String())
+	m.says(0, "is not encrypted", "backup", "save", "--plaintext", "clear.snap")
 	m.says(0, "is not encrypted", "backup", "inspect", "clear.snap")
 	m.says(cmdline.ExitInvalid, "--recipient is empty", "backup", "save", "x", "--recipient", "")
 	m.says(cmdline.ExitInvalid, "not an age public key", "backup", "save", "x", "--recipient", key.String())
@@ -185,4 +187,17 @@ func TestSnapshot_EncryptedOpensElsewhere(t *testing.T) {
 	m.says(0, "default", "backup", "inspect", "phrase.snap", "--passphrase-file", "phrase")
 	m.says(0, "restored 1 group", "backup", "restore", "key.snap", "--yes", "--identity-file", "key")
 	m.says(0, annsSecret, "dump", "--reveal-secrets")
+}
+
+func TestBackupSave_UsesTheServersRecipient(t *testing.T) {
+	t.Parallel()
+	key, err := age.GenerateX25519Identity()
+	m := newMachine(t)
+	m.must(err)
+	m.write("backup.key", key.String())
+	m.server("--backup-store", "backups", "--backup-recipient", key.Recipient().String())
+	m.storeSecret()
+	m.says(0, key.Recipient().String(), "backup", "save", "a.snap")
+	m.says(cmdline.ExitInvalid, "is encrypted", "backup", "inspect", "a.snap")
+	m.says(0, "default", "backup", "inspect", "a.snap", "--identity-file", "backup.key")
 }

@@ -135,7 +135,7 @@ func TestFallbackStore_StartsASite(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, said, stopServer := background(t, dir, nil, "server", "--config", "server.yaml")
-	key := said.await(t, `shown once[^\n]*\n  (mst-\S+)`)[1]
+	key := said.firstKey(t)
 	addrs := said.await(t, `admin on (\S+), xDS on (\S+)\.`)
 	vars := map[string]string{
 		"MUSTER_ADDR": addrs[1], "MUSTER_API_KEY": key, "MUSTER_FALLBACK_STORE_KEY": storeCanary,

@@ -1,10 +1,12 @@
 package cli
 
 import (
+	"context"
 	"net"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
@@ -60,11 +62,35 @@ func TestFirstKey_InAFileUntilItIsReplaced(t *testing.T) {
 	m.says(cmdline.ExitDenied, "", "cluster", "status")
 }
 
+func TestFirstKey_IsPrintedOnlyToATerminal(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	said, _ := m.server()
+	info, err := os.Stat(filepath.Join(m.dir, "a", "first-api-key"))
+	m.must(err)
+	if info.Mode().Perm() != 0o600 || strings.Contains(said.String(), "mst-") {
+		t.Errorf("the file has mode %v, and the log is:\n%s", info.Mode(), said)
+	}
+
+	terminal, dir := newLines(), t.TempDir()
+	env := testEnv(dir, nil, newLines(), terminal)
+	env.StderrTTY = true
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	running.Go(func() { Run(ctx, serverArgs("--insecure"), env) })
+	terminal.await(t, `mst-\S+`)
+	if _, err := os.Stat(filepath.Join(dir, "a", "first-api-key")); err == nil {
+		t.Error("the key that a terminal has shown is in a file too")
+	}
+}
+
 func TestFirstKey_OfOneServerIsReportedUntilItIsRevoked(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
 	_, said, _ := background(t, m.dir, nil, serverArgs("--insecure")...)
-	m.vars["MUSTER_API_KEY"], m.vars["MUSTER_ADDR"] = said.await(t, `mst-\S+`)[0], said.await(t, `Console: http://(\S+)/console/`)[1]
+	m.vars["MUSTER_API_KEY"], m.vars["MUSTER_ADDR"] = said.firstKey(t), said.await(t, `Console: http://(\S+)/console/`)[1]
 	m.soon("the first API key of server a still works", "doctor")
 	m.vars["MUSTER_API_KEY"] = strings.TrimSpace(m.says(0, "", "api-key", "create", "ops", "--role", "admin", "--all-groups"))
 	m.says(0, "", "api-key", "revoke", "admin")

@@ -77,7 +77,7 @@ roles:
 	}
 	_, logged, _ := background(t, dir, nil, strings.Fields("server --server-id a --data-dir a --bootstrap --insecure --admin-addr 127.0.0.1:0 --xds-addr 127.0.0.1:0 --oidc-file oidc.yaml")...)
 	addr := logged.await(t, `admin on (\S+),`)[1]
-	admin := map[string]string{"MUSTER_ADDR": addr, "MUSTER_API_KEY": logged.await(t, `(mst-\S+)`)[1]}
+	admin := map[string]string{"MUSTER_ADDR": addr, "MUSTER_API_KEY": logged.firstKey(t)}
 	person := map[string]string{"MUSTER_ADDR": addr, "XDG_CONFIG_HOME": dir}
 	expect := func(who map[string]string, command string, want int, text string) {
 		t.Helper()

@@ -55,7 +55,7 @@ func TestNotifications_AreSignedAndTheURLStaysSecret(t *testing.T) {
 	s.eventually("the failure is listed", func() bool {
 		return strings.Contains(s.muster("dp", "status"), "notifications webhook is failing for group default")
 	})
-	s.muster("backup", "save", "backup")
+	s.muster("backup", "save", "--plaintext", "backup")
 	for _, args := range [][]string{
 		{"group", "get", "default"}, {"group", "list"}, {"group", "update", "default", "--description", "x"},
 		{"dp", "status"}, {"audit"}, {"history"}, {"backup", "inspect", "backup"},

@@ -46,7 +46,7 @@ func TestOwnerLabel_InspectNamesThoseOfOlderServers(t *testing.T) {
 	}
 
 	m.restoreOld()
-	m.says(0, "", "backup", "save", "new.snap")
+	m.says(0, "", "backup", "save", "--plaintext", "new.snap")
 	m.says(0, "no problem", "backup", "inspect", "new.snap", "--compile")
 }
 

@@ -130,7 +130,7 @@ func TestRollout_ARestoreRevertsIt(t *testing.T) {
 	s := startStaged(t, 1)
 	s.muster("apply", "b.yaml", "--rollout", "site=1:approve")
 	s.serves("abaa")
-	s.muster("backup", "save", "running.snap")
+	s.muster("backup", "save", "--plaintext", "running.snap")
 	s.muster("backup", "inspect", "running.snap", "--compile")
 	s.muster("apply", "c.yaml", "--now")
 	s.serves("cccc")
@@ -146,7 +146,7 @@ func TestRollout_AfterARestoreANumberStartsAfresh(t *testing.T) {
 	t.Parallel()
 	s := startStaged(t, 1)
 	s.muster("api-key", "create", "ci", "--role", "viewer", "--all-groups")
-	s.muster("backup", "save", "before.snap")
+	s.muster("backup", "save", "--plaintext", "before.snap")
 	s.muster("api-key", "rotate", "ci", "--overlap", "0")
 	s.muster("apply", "b.yaml", "--rollout", "site=1:0s;quiet=proceed", "--wait")
 

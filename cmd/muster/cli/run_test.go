@@ -81,6 +81,16 @@ func background(t *testing.T, dir string, vars map[string]string, args ...string
 	return stdout, stderr, stop
 }
 
+// firstKey returns the API key that a new server has created.
+func (l *lines) firstKey(t *testing.T) string {
+	t.Helper()
+	key, err := os.ReadFile(l.await(t, `The first API key is in (.+)\.\n`)[1])
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.TrimSpace(string(key))
+}
+
 func testEnv(dir string, vars map[string]string, stdout, stderr *lines) Env {
 	return Env{
 		Stdin: strings.NewReader(""), Stdout: stdout, Stderr: stderr, Dir: dir, Now: time.Now, passphraseWork: 10,
@@ -108,7 +118,7 @@ func TestServer_RunsWithAGatewayAndStops(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, said, stopServer := background(t, dir, nil, "server", "--config", "server.yaml")
-	key := said.await(t, `shown once[^\n]*\n  (mst-\S+)`)[1]
+	key := said.firstKey(t)
 	addrs := said.await(t, `admin on (\S+), xDS on (\S+)\.`)
 	vars := map[string]string{"MUSTER_ADDR": addrs[1], "MUSTER_API_KEY": key}
 

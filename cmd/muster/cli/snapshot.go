@@ -33,7 +33,7 @@ func snapshotCommand(a *cmdline.App) *cobra.Command {
 		Short: "Back up and restore the whole cluster",
 		Long: `Back up the whole cluster to one file, a snapshot, and restore it. It has all groups with their
 history, private keys and credentials, the hashes of API keys, and the key of the cluster's
-CA: encrypt it when you save it. It does not include the servers' own settings, certificates
+CA, so it is encrypted by default. It does not include the servers' own settings, certificates
 and key files. Servers with the setting backup_store save such files on a schedule.`,
 		Args: cmdline.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -43,15 +43,16 @@ and key files. Servers with the setting backup_store save such files on a schedu
 }
 
 func snapshotSaveCommand(a *cmdline.App) *cobra.Command {
-	var overwrite, stale bool
+	var overwrite, stale, plaintext bool
 	cmd := &cobra.Command{
 		Use:   "save FILE",
 		Short: "Write all committed data to a file",
 		Long: `Write all committed data to a file with mode 0600, or to stdout with -. The file appears
 under its name only when it is complete, checked and on disk.
 
-With a key or a passphrase the file is encrypted, in age format. Nothing else is needed to
-restore it, on any machine. Without one it contains every secret in plaintext.
+The file is encrypted in age format: to the key or passphrase that you give, or else to the
+servers' backup_recipient. Nothing but its secret key is needed to restore it, on any machine.
+Without any key the command fails, unless you pass --plaintext.
 
 Saving needs a quorum. With --stale the responding server saves what it has stored, which
 may lack acknowledged writes and contain unacknowledged ones. The file is marked as stale.`,
@@ -62,6 +63,7 @@ may lack acknowledged writes and contain unacknowledged ones. The file is marked
 	}
 	cmd.Flags().BoolVar(&overwrite, "overwrite", false, "replace an existing FILE")
 	cmd.Flags().BoolVar(&stale, "stale", false, "save what the responding server has, without a quorum")
+	cmd.Flags().BoolVar(&plaintext, "plaintext", false, "do not encrypt the file, which then has every secret in plaintext")
 	givenKeys := snapshotKeyFlags(a.Env, cmd, true)
 	a.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -73,12 +75,20 @@ may lack acknowledged writes and contain unacknowledged ones. The file is marked
 		if err != nil {
 			return err
 		}
+		if plaintext && keys != nil {
+			return cmdline.Usagef("--plaintext cannot be combined with a key, or with a passphrase in a file or in %s", snapshotPassphraseEnv)
+		}
 		c, err := connect(a)
 		if err != nil {
 			return err
 		}
 		defer c.Close()
 		c.stale = stale
+		if keys == nil && !plaintext {
+			if keys, err = c.serversRecipient(cmd.Context()); err != nil {
+				return err
+			}
+		}
 		if name == "-" {
 			var info *musterv1.SnapshotInfo
 			out := &countingWriter{w: a.Env.Stdout}

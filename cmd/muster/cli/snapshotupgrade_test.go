@@ -25,12 +25,12 @@ func TestUpgrade_ARestoredGroupIsWithheldUntilItsLabelAcceptsTheChanges(t *testi
 	m.says(0, "servers of 0.8 withhold group default", "apply", "new.yaml")
 	m.says(cmdline.ExitTimeout, "withheld: with 0.8, "+change, "doctor")
 	m.says(cmdline.ExitTimeout, "The group default is withheld:", "dp", "status", "--exit-code")
-	m.says(0, "", "backup", "save", "withheld.snap")
+	m.says(0, "", "backup", "save", "--plaintext", "withheld.snap")
 	m.says(0, "0.7", "backup", "inspect", "withheld.snap")
 
 	m.says(0, "", "group", "update", "default", "--add-label", "muster/accept-upgrade=0.8")
 	m.soon("upgrade to 0.8 from level 5", "history")
 	m.soon("no group awaits the upgrade, and the data needs 0.8", "doctor")
-	m.says(0, "", "backup", "save", "raised.snap")
+	m.says(0, "", "backup", "save", "--plaintext", "raised.snap")
 	m.says(0, "0.8", "backup", "inspect", "raised.snap")
 }

@@ -479,9 +479,11 @@ type GetClusterStatusResponse struct {
 	// Absent if the data directory is not encrypted.
 	AtRestKey *AtRestKeyStatus `protobuf:"bytes,22,opt,name=at_rest_key,json=atRestKey,proto3" json:"at_rest_key,omitempty"`
 	// Only the CLI sets this, because measuring it may take seconds. Programs get it from ListPeers.
-	Quorum        *Quorum `protobuf:"bytes,23,opt,name=quorum,proto3" json:"quorum,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Quorum *Quorum `protobuf:"bytes,23,opt,name=quorum,proto3" json:"quorum,omitempty"`
+	// The age public key to which the server encrypts its scheduled backups. Empty if it takes none.
+	BackupRecipient string `protobuf:"bytes,24,opt,name=backup_recipient,json=backupRecipient,proto3" json:"backup_recipient,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *GetClusterStatusResponse) Reset() {
@@ -673,6 +675,13 @@ func (x *GetClusterStatusResponse) GetQuorum() *Quorum {
 		return x.Quorum
 	}
 	return nil
+}
+
+func (x *GetClusterStatusResponse) GetBackupRecipient() string {
+	if x != nil {
+		return x.BackupRecipient
+	}
+	return ""
 }
 
 type RotateAtRestKeyRequest struct {
@@ -2456,7 +2465,7 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\x05peers\x18\x01 \x03(\v2\x0f.muster.v1.PeerR\x05peers\x12\x18\n" +
 	"\ajoining\x18\x02 \x01(\tR\ajoining\x12)\n" +
 	"\x06quorum\x18\x03 \x01(\v2\x11.muster.v1.QuorumR\x06quorum\"\x19\n" +
-	"\x17GetClusterStatusRequest\"\x99\x06\n" +
+	"\x17GetClusterStatusRequest\"\xc4\x06\n" +
 	"\x18GetClusterStatusResponse\x12\x1b\n" +
 	"\tserver_id\x18\x01 \x01(\tR\bserverId\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x12\n" +
@@ -2484,7 +2493,8 @@ const file_muster_v1_cluster_proto_rawDesc = "" +
 	"\vdata_planes\x18\x15 \x01(\rR\n" +
 	"dataPlanes\x12:\n" +
 	"\vat_rest_key\x18\x16 \x01(\v2\x1a.muster.v1.AtRestKeyStatusR\tatRestKey\x12)\n" +
-	"\x06quorum\x18\x17 \x01(\v2\x11.muster.v1.QuorumR\x06quorum\"*\n" +
+	"\x06quorum\x18\x17 \x01(\v2\x11.muster.v1.QuorumR\x06quorum\x12)\n" +
+	"\x10backup_recipient\x18\x18 \x01(\tR\x0fbackupRecipient\"*\n" +
 	"\x16RotateAtRestKeyRequest\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\tR\x03ids\"Q\n" +
 	"\x17RotateAtRestKeyResponse\x126\n" +

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -138,15 +140,20 @@ func (c *Cluster) Close() {
 	}
 }
 
-// FirstKey reads the API key that a new server prints.
+// firstKeyLine matches the file of the first key, or the key itself, which earlier releases print.
+var firstKeyLine = regexp.MustCompile(`The first API key(?: is in (.+)\.|.*\n +(\S+))\n`)
+
+// FirstKey returns the API key that a new server creates.
 func FirstKey(ctx context.Context, p *Process) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for {
-		if _, after, ok := strings.Cut(p.Output(), "The first API key"); ok {
-			if lines := strings.SplitN(after, "\n", 3); len(lines) == 3 {
-				return strings.TrimSpace(lines[1]), nil
+		if m := firstKeyLine.FindStringSubmatch(p.Output()); m != nil {
+			if m[1] == "" {
+				return m[2], nil
 			}
+			key, err := os.ReadFile(m[1])
+			return strings.TrimSpace(string(key)), err
 		}
 		select {
 		case <-p.Exited():

@@ -72,7 +72,7 @@ const defineFirstServer = `first_server() {
 	local dir=$1; shift
 	command muster server --server-id a --data-dir "$dir" --bootstrap "$@" > "$dir.log" 2>&1 &
 	server=$!
-	until grep -oE -m 1 'mst-[A-Za-z0-9_-]{32}' "$dir.log" > "$dir.key" && [ -s "$dir/tls/ca.pem" ]; do sleep 0.1; done
+	until grep -q 'admin on' "$dir.log" && cp "$dir/first-api-key" "$dir.key" && [ -s "$dir/tls/ca.pem" ]; do sleep 0.1; done
 	muster context set local --addr https://127.0.0.1:7443 --ca-file "$dir/tls/ca.pem" --api-key-file "$dir.key"
 	until muster ca status; do sleep 0.1; done
 	cp "$dir/tls/ca.pem" .

@@ -54,7 +54,7 @@ func ServerSettings() []Setting {
 		{Key: "ops_addr", Help: "host:port for metrics and health without a key; empty disables it"},
 		{Key: "ops_profiles", Help: "serve Go's profiles at /debug/pprof/ of ops_addr", Fallback: "false", kind: boolSetting},
 		{Section: "Keys and certificates", Key: "api_keys_file", Help: "file of hashed API keys, mode 0600, accepted in addition to the cluster's keys (default: api-keys.json in data_dir, created with one key if it is missing)"},
-		{Key: "first_api_key_file", Help: "file, mode 0600, to which a new server writes its first admin key; empty prints the key"},
+		{Key: "first_api_key_file", Help: "file, mode 0600, to which a new server writes its first admin key; if empty, first-api-key in data_dir, except that a terminal is shown the key"},
 		{Key: "oidc_file", Help: "file that configures the OpenID Connect provider for logins and the users' roles, identical on all servers; empty accepts only API keys"},
 		{Key: "admin_tls_cert_file", Help: "PEM certificate of the admin port"},
 		{Key: "admin_tls_key_file", Help: "PEM key of the admin port"},
@@ -260,10 +260,13 @@ func readAPIKeys(named, dir string, joins, founds bool) (keys *auth.Keys, file, 
 }
 
 // keepFirstKey stores the hash of the first key in keysFile, and hands the key over: in secretFile, or if that is
-// empty in the log. Call it once the start can no longer fail, because the key is handed over only once.
+// empty on a terminal or in a file beside keysFile. Call it once the start can no longer fail, because the key is handed over only once.
 func keepFirstKey(a *cmdline.App, keysFile, secretFile, secret string) error {
 	if secret == "" {
 		return nil
+	}
+	if secretFile == "" && !a.Env.StderrTTY { // others read logs
+		secretFile = filepath.Join(filepath.Dir(keysFile), "first-api-key")
 	}
 	if secretFile != "" { // first, so that a failure leaves no key that nobody has
 		if err := atomicfile.Write(secretFile, []byte(secret+"\n"), 0o600); err != nil {

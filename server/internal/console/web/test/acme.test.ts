@@ -1,7 +1,7 @@
 // Ssls with acme: their state, and the revisions by which the servers deliver their secrets.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { renameSync, writeFileSync } from "node:fs";
+import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { after, afterEach, before, test } from "node:test";
@@ -44,7 +44,7 @@ before(async () => {
   writeIssuer();
   const flags = ["--server-id=a", "--data-dir=a", "--bootstrap", "--insecure", "--secrets-file=secrets.json"];
   const server = processes.start(setting("MUSTER"), "server", ...flags, "--admin-addr=127.0.0.1:0", "--xds-addr=127.0.0.1:0");
-  const key = await server.printed(/mst-\S+(?=\n)/);
+  const key = readFileSync(await server.printed(/(?<=The first API key is in ).+(?=\.\n)/), "utf8").trim();
   const address = await server.printed(/(?<=admin on )\S+(?=,)/);
   origin = `http://${address}`;
   Object.assign(processes.env, { MUSTER_ADDR: address, MUSTER_API_KEY: key });

@@ -339,7 +339,7 @@ test("the next page starts at its top, and a long review with its totals", async
 
 test("the settings follow a restore", async () => {
   await createGroup("restored", undefined, { image_tag: "old" });
-  await processes.muster(["backup", "save", "settings.snap"]);
+  await processes.muster(["backup", "save", "settings.snap", "--plaintext"]);
   await muster.api("PATCH", "groups/restored", { image_tag: "new" });
   await open("groups/restored/settings");
   const tag = page.getByLabel("Image tag");
@@ -356,7 +356,7 @@ test("the settings follow a restore", async () => {
 
 test("a change that follows a restore is not overwritten", async () => {
   await createGroup("reused");
-  await processes.muster(["backup", "save", "reused.snap"]);
+  await processes.muster(["backup", "save", "reused.snap", "--plaintext"]);
   await muster.apply("reused", service("a", "10.1.1.1"), "Before the restore", "dev");
   await edit("reused");
   await review();

@@ -1,6 +1,7 @@
 // From an empty cluster to HTTPS requests through the gateways of two groups, without YAML and without the command line.
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { after, before, test } from "node:test";
@@ -34,7 +35,7 @@ before(async () => {
   for (const { node } of environments) await once(node.listen(0, "127.0.0.1"), "listening");
   const ports = [`--admin-addr=${address(0)}`, `--xds-addr=${address(1)}`, `--raft-addr=${address(2)}`];
   const server = processes.start(setting("MUSTER"), "server", "--server-id=a", "--data-dir=a", "--bootstrap", ...ports);
-  const key = await server.printed(/mst-\S+(?=\n)/);
+  const key = readFileSync(await server.printed(/(?<=The first API key is in ).+(?=\.\n)/), "utf8").trim();
   browser = await launch();
   profile = await newProfile(browser, { ignoreHTTPSErrors: true });
   page = await profile.context.newPage();
