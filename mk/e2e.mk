@@ -6,7 +6,7 @@
 GATE_TESTS := Behaviour Behaviour_(SharedTLS|KeyShards|AcceptedExpressionsAreServed|RandomNoticesALostGuard) \
 	Behaviour_(RejectedVirtualHostStaysClosed|RememberedTokensEnd|UnusedUpstreamFollowsItsNodes) \
 	Catalog_EachPluginIsImplementedAndTested Inspect_Gateway Inspect_GatewayReportsAStreamRoutesConnections Owners_ATenantCannotWeakenThem \
-	RegistryContracts_Fakes Series_EndWithTheirConsumerOnTheGateway Trace_ExplainsRequests \
+	RegistryContracts_Fakes Strangers_EveryPluginIsCovered Series_EndWithTheirConsumerOnTheGateway Trace_ExplainsRequests \
 	APIPageShowsItsGoExample Command_Shows EveryCommandIsTested Parse ReadmeShowsTheFileThatItApplies
 
 # The other packages below test/e2e have no test with the tag.

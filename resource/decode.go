@@ -305,6 +305,8 @@ func (d *decoder) field(m protoreflect.Message, fd protoreflect.FieldDescriptor,
 			c.place.grow(indexSegment(0), n.at)
 			list.Append(value)
 		}
+	case form == linesForm:
+		d.lines(m, fd, n, c)
 	case form == nodesForm && n.kind == mapNode:
 		d.nodeMap(m.Mutable(fd).List(), n, c)
 	case fd.FullName() == priorityField:

@@ -22,6 +22,8 @@ const (
 	singleForm
 	// nodesForm is a list of nodes, or an object of `host:port` to weight.
 	nodesForm
+	// linesForm is a list of texts where the message has one: `ca_certs` for `ca`.
+	linesForm
 )
 
 // alias is another name of a field.
@@ -78,6 +80,9 @@ var dialects = map[protoreflect.FullName]dialect{
 	"muster.v1.Upstream": { // adc sends a service's upstream as its file has it
 		aliases: map[string]alias{"description": {field: "desc"}},
 	},
+	"muster.v1.UpstreamTls": {
+		aliases: map[string]alias{"ca_certs": {field: "ca", form: linesForm}},
+	},
 	"muster.v1.ActiveCheck": {
 		aliases: map[string]alias{"http_request_headers": {field: "req_headers"}},
 		unsupported: map[string]refusal{
@@ -122,7 +127,6 @@ var open = map[protoreflect.FullName]bool{
 	"muster.v1.KeepalivePool":      true,
 	"muster.v1.Node":               true,
 	"muster.v1.Timeout":            true,
-	"muster.v1.UpstreamTls":        true,
 }
 
 // refuseZero are the fields for which a written 0 would be taken for absence.
@@ -143,6 +147,21 @@ func ownForm(fd protoreflect.FieldDescriptor) form {
 		return nodesForm
 	}
 	return plainForm
+}
+
+// lines reads a list of texts into a field of one text.
+func (d *decoder) lines(m protoreflect.Message, fd protoreflect.FieldDescriptor, n *node, c *cursor) {
+	if n.kind != listNode {
+		d.mismatch(c, n, "a list", false)
+		return
+	}
+	var text strings.Builder
+	for i, item := range n.items {
+		if value, ok := d.scalar(fd, item, c.index(i, item.at), false); ok {
+			text.WriteString(strings.TrimSuffix(value.String(), "\n") + "\n")
+		}
+	}
+	m.Set(fd, protoreflect.ValueOfString(text.String()))
 }
 
 // nodeMap reads API7's older notation of nodes, an object of `host:port` to

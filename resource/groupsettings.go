@@ -43,6 +43,7 @@ var (
 
 func (c *checker) settings(s *musterv1.Settings) {
 	c.labels(s.GetLabels())
+	c.authorities("access_log.otlp_ca", s.GetAccessLog().GetOtlpCa())
 	if endpoint := s.GetAccessLog().GetOtlpEndpoint(); endpoint != "" && !isEndpoint(endpoint) {
 		c.add("access_log.otlp_endpoint", CodeInvalid, quote(endpoint)+" is not the URL of a server", "for example http://collector.internal:4318/v1/logs")
 	}

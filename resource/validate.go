@@ -30,6 +30,8 @@ type Validator struct {
 	// Masked lets `***` stand for a secret that is stored elsewhere: what such a text
 	// would have to be is not checked.
 	Masked bool
+	// Stored leaves out the rules that objects of earlier releases need not meet, and with which they can be served.
+	Stored bool
 }
 
 // Validate judges one resource with the zero Validator.

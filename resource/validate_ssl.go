@@ -172,6 +172,9 @@ func (c *checker) certificates(path, text string) ([]*x509.Certificate, *pemFaul
 	case IsReference(text):
 		return nil, &pemFault{"variables are not expanded here", "the flag --env replaces ${NAME} with an environment variable"}
 	}
+	if !c.validator.Stored && strings.Contains(text, byteOrderMark+pemBegin) {
+		return nil, markedPEM()
+	}
 	var chain []*x509.Certificate
 	rest := []byte(text)
 	for {
@@ -200,10 +203,36 @@ func (c *checker) certificates(path, text string) ([]*x509.Certificate, *pemFaul
 	if strings.TrimSpace(string(rest)) != "" && strings.Contains(string(rest), "-----BEGIN") {
 		return nil, &pemFault{fmt.Sprintf("the data after certificate %d is not valid PEM", len(chain)), "look for a truncated or modified line"}
 	}
+	if !c.validator.Stored && skipsBlocks(text) {
+		return nil, &pemFault{fmt.Sprintf("only %d of the %d blocks are valid PEM", len(chain), strings.Count(text, pemBegin)), "look for a truncated or modified line"}
+	}
 	for i, cert := range chain {
 		c.validNow(path, i, cert)
 	}
 	return chain, nil
+}
+
+func markedPEM() *pemFault {
+	return &pemFault{"a byte order mark hides a PEM block", "save the file as UTF-8 without BOM"}
+}
+
+// authorities checks a field with the CA certificates that a TLS client trusts. It may be empty.
+func (c *checker) authorities(path, text string) {
+	if text == "" {
+		return
+	}
+	if _, fault := c.certificates(path, text); fault != nil {
+		c.add(path, CodeInvalid, fault.reason, fault.hint)
+	}
+}
+
+// CheckAuthorities returns what is wrong with a plugin's field that has CA certificates in PEM. It may be empty.
+func CheckAuthorities(path, text string) Problems {
+	c := &checker{}
+	if !IsSecretRef(text) {
+		c.authorities(path, text)
+	}
+	return c.problems
 }
 
 // startTolerance is how far in the future a certificate may begin: clocks differ.
@@ -234,7 +263,11 @@ func privateKey(text string) (crypto.Signer, *pemFault) {
 	}
 	var block *pem.Block
 	for rest := []byte(text); ; {
-		if block, rest = pem.Decode(rest); block == nil {
+		block, rest = pem.Decode(rest)
+		if block == nil && strings.Contains(text, byteOrderMark+pemBegin) {
+			return nil, markedPEM()
+		}
+		if block == nil {
 			return nil, &pemFault{"this is not a PEM private key", "paste the file's content, starting at -----BEGIN PRIVATE KEY-----; file names are not supported"}
 		}
 		// OpenSSL writes the curve's parameters before a key.

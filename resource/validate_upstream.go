@@ -63,6 +63,9 @@ func (c *checker) upstream(path string, u *musterv1.Upstream, stream bool) {
 	if u.GetTls() != nil {
 		c.upstreamTLS(at("tls"), u.GetTls())
 	}
+	if UsesTLS(u) && !c.validator.Stored {
+		c.verification(path, u)
+	}
 	if u.GetChecks() != nil {
 		c.checks(at("checks"), u.GetChecks())
 	}
@@ -202,18 +205,14 @@ func (c *checker) upstreamTLS(path string, tls *musterv1.UpstreamTls) {
 	if tls.GetSni() != "" {
 		c.host(at("sni"), tls.GetSni(), false)
 	}
-	if tls.GetCa() != "" {
-		if _, fault := c.certificates(at("ca"), tls.GetCa()); fault != nil {
-			c.add(at("ca"), CodeInvalid, fault.reason, fault.hint)
-		}
-	}
+	c.authorities(at("ca"), tls.GetCa())
 	for i, name := range tls.GetSubjectAltNames() {
 		if !strings.Contains(name, ":") {
 			c.host(joinPath(at("subject_alt_names"), indexSegment(i)), name, true)
 		}
 	}
-	if !tls.GetVerify() && (tls.GetCa() != "" || len(tls.GetSubjectAltNames()) > 0) {
-		c.add(at("verify"), CodeRequired, "ca and subject_alt_names have no effect without verify", "set it to true")
+	if !Verifies(tls) && (tls.GetCa() != "" || len(tls.GetSubjectAltNames()) > 0) {
+		c.add(at("verify"), CodeConflict, "ca and subject_alt_names have no effect with verify: false", "remove it")
 	}
 	if id := tls.GetClientCertId(); id != "" {
 		c.id(at("client_cert_id"), id)

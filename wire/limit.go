@@ -78,6 +78,7 @@ type Redis struct {
 	Database         int      `json:"redis_database,omitempty"`
 	TLS              bool     `json:"redis_ssl,omitempty"`
 	Verify           bool     `json:"redis_ssl_verify,omitempty"`
+	CA               string   `json:"redis_ssl_ca,omitempty"`
 	Pool             int      `json:"redis_keepalive_pool,omitempty"`
 	// In milliseconds.
 	ConnectTimeout int64 `json:"redis_connect_timeout"`

@@ -378,13 +378,7 @@ func (x *exchange) outgoing(ctx context.Context, h *host) (context.Context, *htt
 	}
 	if cfg.tls != nil {
 		u.Scheme = "https"
-		t := target{address: h.address}
-		switch {
-		case cfg.tls.autoSNI:
-			t.serverName = serverNameOf(host)
-		case cfg.tls.autoHost:
-			t.serverName = serverNameOf(h.hostname)
-		}
+		t := target{address: h.address, serverName: cfg.tls.serverName(host, h.hostname)}
 		if t.serverName != "" {
 			// The transport pools connections by this name, so it includes the SNI.
 			u.Host = poolName(h.address, t.serverName)

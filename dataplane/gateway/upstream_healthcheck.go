@@ -173,6 +173,9 @@ func (hc *healthCheck) run(ctx context.Context, c *cluster, e *endpoint) error {
 	ctx, cancel := context.WithTimeout(ctx, hc.timeout)
 	defer cancel()
 	address := e.checkAddress()
+	if t := c.cfg.transport.tls; t != nil && t.autoHost {
+		ctx = withTarget(ctx, target{serverName: serverNameOf(e.hostname)})
+	}
 	if hc.http == nil {
 		return hc.checkTCP(ctx, c, address)
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"time"
 
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
@@ -31,6 +32,25 @@ func newUpstreamTLS(m *tlsv3.UpstreamTlsContext) (*upstreamTLS, error) {
 		common: common, sni: m.GetSni(), autoHost: m.GetAutoHostSni(),
 		sessions: tls.NewLRUClientSessionCache(64),
 	}, nil
+}
+
+// serverName returns the name for a request's connection to a node, or "" for the configured SNI.
+func (u *upstreamTLS) serverName(host, node string) string {
+	if u.autoSNI {
+		// An IP address is not sent, but may have to be verified.
+		if name := serverNameOf(host); u.sniSAN || !isAddress(name) {
+			return name
+		}
+	}
+	if u.autoHost {
+		return serverNameOf(node)
+	}
+	return ""
+}
+
+// isAddress reports whether a host is an IP address. It allocates nothing for a usual name.
+func isAddress(host string) bool {
+	return strings.Contains(host, ":") || strings.Trim(host, "0123456789.") == ""
 }
 
 // dialError is the error of a failed connection to an upstream.

@@ -292,3 +292,26 @@ func TestRedis_EndOfARequestDoesNotWait(t *testing.T) {
 	must(t, s.admin.ClientUnpause(t.Context()).Err())
 	testwait.Until(t, "Redis learns of the end", func() bool { return s.admin.DBSize(t.Context()).Val() == 0 })
 }
+
+// The nodes of a cluster announce addresses, and both of their ports.
+func TestRedis_ClusterWithTLSIsVerifiedByItsSeed(t *testing.T) {
+	t.Parallel()
+	ca, err := pki.New("redis")
+	must(t, err)
+	leaf, err := ca.Leaf("localhost")
+	must(t, err)
+	port, err := ports.Free()
+	must(t, err)
+	bus, err := ports.Free()
+	file := filepath.Join(t.TempDir(), "redis.pem")
+	must(t, errors.Join(err, os.WriteFile(file, []byte(leaf.CertPEM+leaf.KeyPEM), 0o600)))
+	s := start(t, fmt.Sprintf("tls-port %d\ntls-auth-clients no\ntls-cert-file %[2]q\ntls-key-file %[2]q\ntls-ca-cert-file %[2]q\n"+
+		"cluster-enabled yes\ntls-cluster yes\ncluster-port %[3]d\ncluster-announce-ip 127.0.0.1", port, file, bus))
+	must(t, s.admin.ClusterAddSlotsRange(t.Context(), 0, 16383).Err())
+	testwait.Until(t, "the cluster is up", func() bool { return strings.Contains(s.admin.ClusterInfo(t.Context()).Val(), "cluster_state:ok") })
+	l := s.limit(wire.PolicyCluster)
+	l.Redis.Addresses, l.Redis.TLS, l.Redis.Verify, l.Redis.CA = []string{fmt.Sprint("localhost:", port)}, true, true, ca.CertPEM
+	newPlane(t, "g", "limit-count", l).expect("a", 1, 200)
+	l.Redis.Addresses = []string{fmt.Sprint("127.0.0.1:", port)}
+	newPlane(t, "g", "limit-count", l).expect("a", 1, 500)
+}

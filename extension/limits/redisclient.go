@@ -2,7 +2,6 @@ package limits
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -17,6 +16,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/extension/internal/outbound"
 	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/wire"
 )
@@ -58,7 +58,7 @@ func (cs *redisClients) use(h *extension.Host, policy string, r wire.Redis) *red
 	if c == nil {
 		dialer, address := &redisDialer{names: &cs.names, timeout: milliseconds(r.ConnectTimeout)}, strings.Join(r.Addresses, ",")
 		if r.TLS {
-			dialer.tls = &tls.Config{InsecureSkipVerify: !r.Verify}
+			dialer.tls, dialer.seeds = outbound.Trust{Verify: r.Verify, CA: r.CA}.Config(), r.Addresses
 		}
 		c = &redisClient{
 			UniversalClient: newRedis(policy, r, dialer), all: cs, name: name, dialer: dialer,
@@ -149,7 +149,8 @@ func newRedis(policy string, r wire.Redis, dialer *redisDialer) redis.UniversalC
 		DialTimeout: milliseconds(r.ConnectTimeout), ReadTimeout: milliseconds(r.ReadTimeout), ContextTimeoutEnabled: true,
 		PoolSize: r.Pool, ConnMaxIdleTime: milliseconds(r.IdleTimeout),
 		Dialer: dialer.dial, ConnMaxLifetime: connectionLifetime, ConnMaxLifetimeJitter: connectionLifetime / 5,
-		MaxRetries: -1, // see redisClient.call
+		TLSConfig:  dialer.tls, // the dialer does the handshake, but this selects the TLS ports of a cluster's nodes
+		MaxRetries: -1,         // see redisClient.call
 		Protocol:   2, DisableIdentity: true,
 	}
 	// A request should not wait for more than one attempt to connect.

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/musterhq/muster/extension/internal/outbound"
 	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/ttlguard"
 )
@@ -18,6 +19,7 @@ type redisDialer struct {
 	names   *names.Resolver
 	timeout time.Duration
 	tls     *tls.Config // nil for plaintext
+	seeds   []string    // the configured addresses
 	// generation is that of the connections that may be reused.
 	generation atomic.Uint64
 }
@@ -27,7 +29,7 @@ func (d *redisDialer) dial(ctx context.Context, _, address string) (net.Conn, er
 	ctx, cancel := context.WithTimeout(ctx, d.timeout)
 	defer cancel()
 	generation := d.generation.Load()
-	conn, err := ttlguard.Dial(ctx, d.names, "tcp", address, d.tls)
+	conn, err := ttlguard.Dial(ctx, d.names, "tcp", address, outbound.ForMember(d.tls, address, d.seeds))
 	if err != nil {
 		return nil, err
 	}

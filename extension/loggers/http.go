@@ -2,7 +2,6 @@ package loggers
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"net"
 	"net/http"
@@ -10,14 +9,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/musterhq/muster/extension/internal/outbound"
 	"github.com/musterhq/muster/internal/otlp"
 	"github.com/musterhq/muster/internal/ttlguard"
 )
 
 // httpConfig is what loggers that speak HTTP have in common.
 type httpConfig struct {
+	outbound.Trust
 	Timeout float64           `json:"timeout"`
-	Verify  bool              `json:"ssl_verify"`
 	Headers map[string]string `json:"headers"`
 }
 
@@ -45,7 +45,7 @@ type poster struct {
 func (c httpConfig) store(in surroundings, unit time.Duration, header http.Header, urls []string, post postFunc) store {
 	p := &poster{post: post, report: in.report, transport: &http.Transport{
 		DialContext:         in.names.Dialer(net.Dialer{Control: ttlguard.Lower}),
-		TLSClientConfig:     &tls.Config{InsecureSkipVerify: !c.Verify},
+		TLSClientConfig:     c.Config(),
 		TLSHandshakeTimeout: 10 * time.Second, IdleConnTimeout: time.Minute,
 		MaxIdleConnsPerHost: parallelBatches, MaxConnsPerHost: parallelBatches,
 	}}

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/musterhq/muster/extension/internal/outbound"
 	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/ttlguard"
 )
@@ -34,7 +35,10 @@ type kafkaLogger struct {
 	Acks       int `json:"required_acks"`
 	Timeout    float64
 	Format     string `json:"meta_format"`
-	TLS        *struct{ Verify bool }
+	TLS        *struct {
+		Verify bool
+		CA     string
+	}
 
 	names *names.Resolver
 	// The client is made for the first batch: it has goroutines.
@@ -105,12 +109,12 @@ func (c *kafkaLogger) options() []kgo.Opt {
 	}
 	var secure *tls.Config
 	if c.TLS != nil {
-		secure = &tls.Config{InsecureSkipVerify: !c.TLS.Verify}
+		secure = outbound.Trust(*c.TLS).Config()
 	}
 	return append(options, kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, kafkaDialTimeout)
 		defer cancel()
-		return ttlguard.Dial(ctx, c.names, network, address, secure)
+		return ttlguard.Dial(ctx, c.names, network, address, outbound.ForMember(secure, address, c.seeds()))
 	}))
 }
 

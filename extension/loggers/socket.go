@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/musterhq/muster/extension/internal/outbound"
 	"github.com/musterhq/muster/internal/names"
 	"github.com/musterhq/muster/internal/ttlguard"
 )
@@ -29,10 +30,10 @@ func (a address) hostPort() string { return net.JoinHostPort(a.Host, strconv.Ito
 type socket struct {
 	batching
 	address
+	outbound.Trust
 	Timeout    float64 `json:"timeout"`
 	TLS        bool    `json:"tls"`
 	ServerName string  `json:"tls_options"`
-	Verify     bool    `json:"ssl_verify"`
 
 	names   *names.Resolver
 	network string
@@ -79,7 +80,8 @@ func (s *socket) connect(ctx context.Context) error {
 	}
 	var secure *tls.Config
 	if s.TLS && s.network == "tcp" {
-		secure = &tls.Config{ServerName: s.ServerName, InsecureSkipVerify: !s.Verify}
+		secure = s.Config()
+		secure.ServerName = s.ServerName
 	}
 	conn, err := ttlguard.Dial(ctx, s.names, s.network, s.hostPort(), secure)
 	if err != nil {

@@ -25,7 +25,7 @@ type provider struct {
 
 // key is where an answer is kept. Configurations share it only if they would have got the same.
 func (p *provider) key(parts ...string) storeKey {
-	return keyOf(append(parts, p.ClientID, p.ClientSecret, strconv.FormatBool(p.Verify))...)
+	return keyOf(append(parts, p.ClientID, p.ClientSecret, strconv.FormatBool(p.Verify), p.CA)...)
 }
 
 // endpoint returns the given URL, or else the one of a name in the discovery document.

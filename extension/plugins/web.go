@@ -44,9 +44,9 @@ func (w *web) warn(plugin string, err error) {
 
 // service is part of the configurations that ask one.
 type service struct {
-	*web    `json:"-"`
-	Verify  bool `json:"ssl_verify"`
-	Timeout int  `json:"timeout"` // in milliseconds
+	*web `json:"-"`
+	outbound.Trust
+	Timeout int `json:"timeout"` // in milliseconds
 }
 
 // ask sends a POST, or a GET if there is no body. It follows no redirect.
@@ -81,5 +81,5 @@ func (s service) send(req *http.Request) (*http.Response, error) {
 	if req.Header["Idempotency-Key"] == nil {
 		req.Header["Idempotency-Key"] = nil // has net/http ask again if an idle connection was closed
 	}
-	return s.connections.Transport(s.Verify).RoundTrip(req)
+	return s.connections.Transport(s.Trust).RoundTrip(req)
 }

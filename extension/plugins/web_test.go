@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/musterhq/muster/extension"
+	"github.com/musterhq/muster/extension/internal/outbound"
 )
 
 // failoverListener's connections go silent when its epoch rises, like those of a host that has vanished.
@@ -46,8 +47,8 @@ func TestWeb_LeavesASilentHTTP2Connection(t *testing.T) {
 	server.StartTLS()
 	defer server.Close()
 	s := service{web: newWeb(extension.New(extension.Env{})), Timeout: 60_000}
-	defer s.connections.Transport(false).CloseIdleConnections()
-	if config := s.connections.Transport(false).HTTP2; config != nil {
+	defer s.connections.Transport(outbound.Trust{}).CloseIdleConnections()
+	if config := s.connections.Transport(outbound.Trust{}).HTTP2; config != nil {
 		config.SendPingTimeout, config.PingTimeout = config.SendPingTimeout/20, config.PingTimeout/20
 	}
 	if _, err := s.ask(t.Context(), server.URL, http.Header{}, "{}"); err != nil {

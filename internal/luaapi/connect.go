@@ -116,7 +116,7 @@ func sslHandshake(r *Request, args values) values {
 	}
 	if !c.tls {
 		r.checkServerName(c, lua.Arg(args, 2))
-		c.tls, c.verify = true, lua.Truthy(lua.Arg(args, 3))
+		c.tls, c.verify = true, lua.Arg(args, 3) != false
 	}
 	return values{true}
 }

@@ -111,6 +111,7 @@ func TestConnect(t *testing.T) {
 		{`for _, verify in ipairs({true, false}) do client:connect("a.test", 443) client:ssl_handshake(nil, "a.test", verify) client:request({}) client:close() end
 			client:connect({scheme = "https", host = "a.test", port = 80, ssl_verify = false}) client:request({})`, ``,
 			[]Outbound{{"GET", "https://a.test/", none, nil, 0, true, nil}, {"GET", "https://a.test/", none, nil, 0, false, nil}, {"GET", "https://a.test:80/", none, nil, 0, false, nil}}},
+		{`client:connect("a.test", 443) client:ssl_handshake(nil, "a.test") client:request({})`, ``, []Outbound{{"GET", "https://a.test/", none, nil, 0, true, nil}}},
 		{`for _, host in ipairs({"", "u@a.test", "a.test:1", "a.test?", "a.test#", "a test", ("a"):rep(256)}) do assert(not client:connect(host, 80) and not client:request({})) end`, ``, nil},
 	} {
 		h := newHost("GET /")

@@ -193,7 +193,7 @@ func (a *API) members() []member {
 		{"resty.http.new()", nil, newClient, "A client"},
 		{"resty.http:request_uri(url, options)", inAccess, requestURI, "A table with `status`, `reason`, `headers` and `body`, or nil and a message. The options are `method`, `path`, `query`, `headers`, `body` and `ssl_verify`."},
 		{"resty.http:connect(options)", inAccess, connect, "Sets where `request` goes: `scheme`, `host`, `port` and `ssl_verify`, or a host and a port as arguments. **A failure to connect is the error of `request`.**"},
-		{"resty.http:ssl_handshake(session, name, verify)", inAccess, sslHandshake, "Uses TLS after `connect(host, port)`. As in nginx, it verifies only with `verify`."},
+		{"resty.http:ssl_handshake(session, name, verify)", inAccess, sslHandshake, "Uses TLS after `connect(host, port)`. Unlike nginx, it verifies the certificate unless `verify` is `false`."},
 		{"resty.http:request(options)", inAccess, sendRequest, "As `request_uri`, but the result has `:read_body()` and `body_reader(size)` in place of `body`. The whole response has arrived by then."},
 		{"resty.http:parse_uri(url, query_in_path)", nil, parseURI, "A list of the scheme, host, port, path and query, or nil and a message"},
 		{"resty.http:set_timeout(ms)", nil, setTimeouts, "Limits the time of a whole call"},

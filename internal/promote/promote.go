@@ -255,6 +255,9 @@ func (l *localizer) upstream(path string, u, given, target *musterv1.Upstream) {
 	u.Tls, u.UpstreamHost = cmp.Or(given.GetTls(), target.GetTls()), cmp.Or(given.GetUpstreamHost(), target.GetUpstreamHost())
 	scheme := u.GetScheme()
 	u.Scheme, u.PassHost = cmp.Or(given.GetScheme(), target.GetScheme()), cmp.Or(given.GetPassHost(), target.GetPassHost())
+	if !resource.UsesTLS(u) { // the target's settings for TLS go with its scheme
+		u.Tls = given.GetTls()
+	}
 	if check := u.GetChecks().GetActive(); check != nil {
 		g, t := given.GetChecks().GetActive(), target.GetChecks().GetActive()
 		check.Host, check.Port = cmp.Or(g.GetHost(), t.GetHost()), cmp.Or(g.GetPort(), t.GetPort())

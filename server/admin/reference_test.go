@@ -45,7 +45,7 @@ func certificateOf(t *testing.T, id, kind string, snis ...string) *musterv1.Reso
 func serviceWithClientCert(id, ssl string) *musterv1.Resource {
 	s := serviceOf(id, "10.0.0.1")
 	s.GetService().Upstream.Scheme = "https"
-	s.GetService().Upstream.Tls = &musterv1.UpstreamTls{ClientCertId: ssl}
+	s.GetService().Upstream.Tls = &musterv1.UpstreamTls{ClientCertId: ssl, Sni: "pay.internal"}
 	return s
 }
 

@@ -145,7 +145,7 @@ func TestPlan_HoldsDuringARollout(t *testing.T) {
 		{name: "back, with another change", defaultPlan: plan, key: author, changes: `-route/b routes: [{id: a, uri: /a, upstream_id: u, plugins: {key-auth: {}}}]`, staged: "route/b", replaces: true},
 		{name: "nodes", defaultPlan: plan, key: other, changes: newNodes, says: "reaches all data planes", everybody: "upstream/u", staged: "route/a"},
 		{name: "nodes with a plan of their own", key: other, plan: plan, changes: newNodes, says: "must be staged too", staged: "route/a", waits: true},
-		{name: "nodes and more", defaultPlan: plan, key: other, changes: `upstreams: [{id: u, nodes: {"10.0.0.2:80": 1}, scheme: https}]`, says: "must be staged too", staged: "route/a", waits: true},
+		{name: "nodes and more", defaultPlan: plan, key: other, changes: `upstreams: [{id: u, nodes: {"10.0.0.2:80": 1}, scheme: https, tls: {sni: a.test}}]`, says: "must be staged too", staged: "route/a", waits: true},
 		{name: "nodes that were undone", defaultPlan: plan, undone: `upstreams: [{id: u, nodes: {"10.0.0.2:80": 1, "10.0.0.3:80": 1}}]`, key: other, changes: newNodes, says: "must be staged too", staged: "route/a", waits: true},
 		{name: "other nodes than were undone", defaultPlan: plan, undone: `upstreams: [{id: u, nodes: {"10.0.0.3:80": 1}}]`, key: other, changes: newNodes, everybody: "upstream/u", staged: "route/a"},
 		{name: "no nodes", defaultPlan: plan, key: other, changes: `upstreams: [{id: u, nodes: []}]`, says: "must be staged too", staged: "route/a", waits: true},

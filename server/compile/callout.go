@@ -31,7 +31,7 @@ func (t *txn) callouts() {
 		for _, p := range needed {
 			origins = append(origins, p.origin)
 		}
-		resources, _ := clusterOf(name, "", plugin.CalloutUpstream(name), calloutConnect, plugin.Tuning{}) // no setting of a user's to refuse
+		resources, _ := clusterOf(name, "", plugin.CalloutUpstream(name, string(needed[0].config)), calloutConnect, plugin.Tuning{}) // no setting of a user's to refuse
 		for _, r := range resources {
 			r.Origins = origins
 			t.put(r)

@@ -84,9 +84,6 @@ func (u *upstream) httpCheck(a *musterv1.ActiveCheck) *corev3.HealthCheck_HttpHe
 	if sch.tls && a.GetType() == "http" && a.GetPort() != 0 || !sch.tls && a.GetType() == "https" {
 		u.problem(resource.CodeUnsupported, "checks.active.type", "Envoy probes a node with or without TLS according to the upstream's scheme", "remove it, or set the type that matches the scheme")
 	}
-	if sch.tls && a.HttpsVerifyCertificate != nil && !a.GetHttpsVerifyCertificate() && u.GetTls().GetVerify() {
-		u.problem(resource.CodeUnsupported, "checks.active.https_verify_certificate", "Envoy verifies certificates in probes as in requests, according to tls.verify", "remove it")
-	}
 	check := &corev3.HealthCheck_HttpHealthCheck{
 		Host:             u.probeHost(a),
 		Path:             a.GetHttpPath(),

@@ -52,6 +52,8 @@ type upstream struct {
 	name    string
 	connect time.Duration
 	tuning  plugin.Tuning
+	// hosts are those of the route or service that contains the upstream. The nodes' certificates may have them.
+	hosts []string
 	// proxyless is set for gRPC clients, which send X-Forwarded-For without the entry that a gateway appends.
 	proxyless bool
 	// path stands before the problems' paths: `upstream`, `upstreams[1]`, nothing.
@@ -103,8 +105,8 @@ func (s scheme) port() int32 {
 // clusterOf compiles an upstream into a cluster and, when all nodes are IP
 // addresses, its endpoints, or the secret with its query to a registry, and, with a client certificate of its own, a secret.
 // With problems of the kind that would mislead, nothing is returned.
-func clusterOf(name, path string, u *musterv1.Upstream, connect time.Duration, tuning plugin.Tuning) ([]Resource, resource.Problems) {
-	c := &upstream{Upstream: u, name: name, path: path, connect: connect, tuning: tuning}
+func clusterOf(name, path string, u *musterv1.Upstream, connect time.Duration, tuning plugin.Tuning, hosts ...string) ([]Resource, resource.Problems) {
+	c := &upstream{Upstream: u, name: name, path: path, connect: connect, tuning: tuning, hosts: hosts}
 	if resources := c.compilePlain(); resources != nil {
 		return resources, nil
 	}

@@ -35,7 +35,7 @@ func TestDiscovery_VerifiesOnlyWithAName(t *testing.T) {
 		"scheme: https, pass_host: node, tls: {verify: true}":                            true,
 		"scheme: grpcs, pass_host: node, tls: {verify: true}":                            true,
 		"scheme: tls, tls: {verify: true}":                                               true,
-		"scheme: https, pass_host: node":                                                 false,
+		"scheme: https, pass_host: node, tls: {verify: false}":                           false,
 		"scheme: https, tls: {verify: true}":                                             false, // for the request's Host
 		"scheme: https, pass_host: node, tls: {verify: true, sni: a.example}":            false,
 		"scheme: tls, tls: {verify: true, subject_alt_names: [a.example]}":               false,

@@ -109,7 +109,7 @@ func (c *routeCompiler) compile(conditions *conditions) compiledRoute {
 	variants := c.variants(c.withoutGRPCBuffering(configs))
 	all := variants[0].output
 	c.warnings = append(c.warnings, all.Warnings...)
-	brought, problems := clustersOf(all, c.meter, c.key)
+	brought, problems := clustersOf(all, c.meter, c.key, c.hostsOf(c.key))
 	c.problems = append(c.problems, problems...)
 	reads := slices.Concat(c.checkConditions(configs), c.checkForwarded(configs), c.checkRewrites(configs), c.checkRenaming(configs), c.checkCombinations(configs, all), c.checkCode(configs))
 	c.checkComparisons(configs)
@@ -216,12 +216,23 @@ func (c *routeCompiler) upstream(output *plugin.Output) (*musterv1.Upstream, str
 	if cluster != "" && connect == connectTimeout(up) && tuning == (plugin.Tuning{}) {
 		return up, cluster, nil
 	}
-	resources, problems := clusterOf(routeCluster(c.route.GetId()), path, up, connect, tuning)
+	resources, problems := clusterOf(routeCluster(c.route.GetId()), path, up, connect, tuning, c.hostsOf(owner)...)
 	for _, p := range problems {
 		p.Object = owner
 		c.problems = append(c.problems, p)
 	}
 	return up, routeCluster(c.route.GetId()), resources
+}
+
+// hostsOf returns the hosts of the route or of its service, whichever is given. A shared upstream has none.
+func (c *routeCompiler) hostsOf(object resource.Key) []string {
+	switch {
+	case object.Kind == musterv1.Kind_KIND_UPSTREAM:
+		return nil
+	case object.Kind == musterv1.Kind_KIND_ROUTE && len(c.route.GetHosts()) > 0:
+		return c.route.GetHosts()
+	}
+	return c.service.GetHosts()
 }
 
 // checkWithoutUpstream refuses a route without an upstream, unless a plugin responds. The other requests get 503.

@@ -158,11 +158,11 @@ func (c *routeCompiler) shares(split plugin.Split, o *plugin.Output, own func() 
 }
 
 // clustersOf compiles the upstreams that an object's own plugins need.
-func clustersOf(o *plugin.Output, m *meter, object resource.Key) ([]Resource, resource.Problems) {
+func clustersOf(o *plugin.Output, m *meter, object resource.Key, hosts []string) ([]Resource, resource.Problems) {
 	var out []Resource
 	var problems resource.Problems
 	for _, u := range o.Upstreams {
-		resources, found := clusterOf(u.Cluster, u.Path, u.Upstream, connectTimeout(u.Upstream), u.Tuning)
+		resources, found := clusterOf(u.Cluster, u.Path, u.Upstream, connectTimeout(u.Upstream), u.Tuning, hosts...)
 		m.planResources(object, resources)
 		out = append(out, resources...)
 		problems = append(problems, found...)

@@ -2,9 +2,10 @@ package compile
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"net"
+	"net/netip"
+	"slices"
 	"strings"
 
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
@@ -13,7 +14,6 @@ import (
 	httpv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/upstreams/http/v3"
 	"google.golang.org/protobuf/proto"
 
-	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -67,7 +67,7 @@ const tlsSocket = "envoy.transport_sockets.tls"
 func (u *upstream) tls(cluster *clusterv3.Cluster, options *httpv3.HttpProtocolOptions, sch scheme) *tlsv3.Secret {
 	t := u.GetTls()
 	if !sch.tls {
-		if t.GetClientCert() != "" || t.GetClientCertId() != "" || t.GetVerify() {
+		if t.GetClientCert() != "" || t.GetClientCertId() != "" || t.GetVerify() || t.GetCa() != "" || len(t.GetSubjectAltNames()) > 0 {
 			u.problem(resource.CodeConflict, "tls", "the scheme does not use TLS", "set scheme to https or grpcs (tls for streams), or remove tls")
 		}
 		return nil
@@ -87,8 +87,8 @@ func (u *upstream) tls(cluster *clusterv3.Cluster, options *httpv3.HttpProtocolO
 	}
 	context := &tlsv3.UpstreamTlsContext{CommonTlsContext: common}
 	u.serverName(context, options, sch)
-	if t.GetVerify() {
-		common.ValidationContextType = &tlsv3.CommonTlsContext_ValidationContext{ValidationContext: u.validation(options)}
+	if resource.Verifies(t) {
+		u.verify(context, options)
 	}
 	cluster.TransportSocket = &corev3.TransportSocket{
 		Name:       tlsSocket,
@@ -104,7 +104,7 @@ func (u *upstream) serverName(context *tlsv3.UpstreamTlsContext, options *httpv3
 		return
 	}
 	if u.GetScheme() == "tls" {
-		context.Sni = u.streamHost()
+		context.Sni = u.rewrittenHost()
 		context.AutoHostSni = context.Sni == ""
 		return
 	}
@@ -133,9 +133,9 @@ func (u *upstream) serverName(context *tlsv3.UpstreamTlsContext, options *httpv3
 	}
 }
 
-// streamHost is the name that all nodes of a stream have in TLS, empty if each has its own.
-func (u *upstream) streamHost() string {
-	if u.GetScheme() != "tls" || u.GetPassHost() != "rewrite" {
+// rewrittenHost is upstream_host without its port, empty unless pass_host is rewrite.
+func (u *upstream) rewrittenHost() string {
+	if u.GetPassHost() != "rewrite" {
 		return ""
 	}
 	host, _, err := net.SplitHostPort(u.GetUpstreamHost())
@@ -145,45 +145,58 @@ func (u *upstream) streamHost() string {
 	return host
 }
 
-// validation verifies the upstream's certificate for the names in its tls, else for
-// the host that is sent, or with pass_host node for the nodes' names.
-func (u *upstream) validation(options *httpv3.HttpProtocolOptions) *tlsv3.CertificateValidationContext {
+// verify makes the data plane verify the nodes' certificates.
+func (u *upstream) verify(context *tlsv3.UpstreamTlsContext, options *httpv3.HttpProtocolOptions) {
 	v := &tlsv3.CertificateValidationContext{TrustedCa: &corev3.DataSource{Specifier: &corev3.DataSource_Filename{Filename: SystemRoots}}}
 	if ca := u.GetTls().GetCa(); ca != "" {
 		v.TrustedCa = inline(ca)
 	}
-	for _, name := range u.GetTls().GetSubjectAltNames() {
-		kind := tlsv3.SubjectAltNameMatcher_DNS
-		if strings.Contains(name, ":") {
-			kind = tlsv3.SubjectAltNameMatcher_URI
-		}
-		v.MatchTypedSubjectAltNames = append(v.MatchTypedSubjectAltNames, &tlsv3.SubjectAltNameMatcher{SanType: kind, Matcher: exactly(name)})
-	}
-	if len(v.MatchTypedSubjectAltNames) > 0 {
-		return v
-	}
-	if options.UpstreamHttpProtocolOptions != nil {
+	context.CommonTlsContext.ValidationContextType = &tlsv3.CommonTlsContext_ValidationContext{ValidationContext: v}
+	sendsHost := options.GetUpstreamHttpProtocolOptions().GetAutoSni()
+	names := u.GetTls().GetSubjectAltNames()
+	switch {
+	case len(names) > 0:
+	case u.GetTls().GetSni() != "":
+		names = []string{u.GetTls().GetSni()}
+	case sendsHost && !resource.HasServerName(u.Upstream):
 		options.UpstreamHttpProtocolOptions.AutoSanValidation = true
-		return v
-	}
-	names := map[string]bool{}
-	nodes := u.GetNodes()
-	if host := cmp.Or(u.GetTls().GetSni(), u.streamHost()); host != "" {
-		nodes = []*musterv1.Node{{Host: host}}
-	} else if followsRegistry(u.Upstream) {
+	case followsRegistry(u.Upstream) && u.GetPassHost() != "rewrite":
 		u.problem(resource.CodeRequired, "tls.verify", "needs the name in the nodes' certificates, because a registry lists only addresses", "set tls.sni or tls.subject_alt_names")
-	}
-	for _, n := range nodes {
-		name := unbracketed(n.GetHost())
-		if names[name] {
-			continue
+	default:
+		names = u.writtenNames(sendsHost)
+		if sendsHost { // the SNI of probes, and of requests whose Host is an IP address
+			context.Sni = u.rewrittenHost()
+			context.AutoHostSni = context.GetSni() == ""
 		}
-		names[name] = true
-		kind := tlsv3.SubjectAltNameMatcher_DNS
-		if _, ok := ipOf(n); ok {
-			kind = tlsv3.SubjectAltNameMatcher_IP_ADDRESS
-		}
-		v.MatchTypedSubjectAltNames = append(v.MatchTypedSubjectAltNames, &tlsv3.SubjectAltNameMatcher{SanType: kind, Matcher: exactly(name)})
 	}
-	return v
+	for _, name := range names {
+		v.MatchTypedSubjectAltNames = append(v.MatchTypedSubjectAltNames, nameMatcher(name))
+	}
+}
+
+// writtenNames lists the names that the configuration has for the nodes. Envoy cannot accept either these or a request's Host,
+// so the Host counts as far as the configuration lists it. Then no client can choose the name.
+func (u *upstream) writtenNames(sendsHost bool) []string {
+	var names []string
+	if host := u.rewrittenHost(); host != "" {
+		names = append(names, host)
+	} else if sendsHost {
+		names = append(names, u.hosts...)
+	}
+	for _, n := range u.GetNodes() {
+		names = append(names, unbracketed(n.GetHost()))
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// nameMatcher matches a DNS name, an IP address or a URI in a certificate.
+func nameMatcher(name string) *tlsv3.SubjectAltNameMatcher {
+	kind := tlsv3.SubjectAltNameMatcher_DNS
+	if ip, err := netip.ParseAddr(name); err == nil {
+		kind, name = tlsv3.SubjectAltNameMatcher_IP_ADDRESS, ip.String()
+	} else if strings.Contains(name, ":") {
+		kind = tlsv3.SubjectAltNameMatcher_URI
+	}
+	return &tlsv3.SubjectAltNameMatcher{SanType: kind, Matcher: exactly(name)}
 }

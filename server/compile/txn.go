@@ -192,7 +192,7 @@ func (t *txn) object(key resource.Key) {
 		t.problem(key, problems...)
 		t.fail(key, withoutPlugin, output.Skipped)
 		t.share(key, output.Parts)
-		t.own(key, t.brought(key, output))
+		t.own(key, t.brought(key, output, nil))
 		t.referrers(key)
 	case musterv1.Kind_KIND_CUSTOM_PLUGIN:
 		t.customPlugin(key, r.GetCustomPlugin())
@@ -254,15 +254,15 @@ func (t *txn) service(key resource.Key, s *musterv1.Service) {
 	t.problem(key, problems...)
 	t.fail(key, withoutPlugin, output.Skipped)
 	t.share(key, output.Parts)
-	t.own(key, append(resources, t.brought(key, output)...))
+	t.own(key, append(resources, t.brought(key, output, s.GetHosts())...))
 	for e := range t.view.RoutesOf(key.ID) {
 		t.todo[e.Key.ID] = struct{}{}
 	}
 }
 
 // brought compiles the upstreams that an object's plugins need.
-func (t *txn) brought(key resource.Key, output *plugin.Output) []Resource {
-	resources, problems := clustersOf(output, t.meter, key)
+func (t *txn) brought(key resource.Key, output *plugin.Output, hosts []string) []Resource {
+	resources, problems := clustersOf(output, t.meter, key, hosts)
 	t.problem(key, problems...)
 	return resources
 }
@@ -303,7 +303,7 @@ func (t *txn) referrers(key resource.Key) {
 func (t *txn) clusters(key resource.Key, s *musterv1.Service) []Resource {
 	var out []Resource
 	add := func(name, path string, u *musterv1.Upstream) {
-		resources, problems := clusterOf(name, path, u, connectTimeout(u), plugin.Tuning{})
+		resources, problems := clusterOf(name, path, u, connectTimeout(u), plugin.Tuning{}, s.GetHosts()...)
 		t.problem(key, problems...)
 		t.meter.planResources(key, resources)
 		out = append(out, resources...)

@@ -31,6 +31,9 @@ var changedDefaults = []func(*musterv1.Resource) []omission{
 	unlistedProxies,
 	severalPermissions,
 	forwardedCredentials,
+	unverifiedUpstreams,
+	unverifiedServices,
+	unverifiedHandshakes,
 }
 
 // ofDefaults returns the omissions on both sides of a group's rollout, except in the objects of the view checked.

@@ -156,7 +156,7 @@ func testLists(s *discoverySite, eureka string) {
 		{"eureka-status", "eureka", "status", "", "a"},
 		{"eureka-weights", "eureka", "WEIGHTS", "", "a:3 b:1"},
 		{"eureka-plain-port", "eureka", "BOTH", "", "a"},
-		{"eureka-secure-port", "eureka", "BOTH", "scheme: https", "secure"},
+		{"eureka-secure-port", "eureka", "BOTH", "scheme: https, tls: {verify: false}", "secure"},
 		{"eureka-other-port", "eureka", "OTHER", "", "b"},
 		{"eureka-invalid-entry", "eureka", "INVALID", "", "a"},
 		{"eureka-name-is-text", "eureka", "A?B#C", "", "b"},

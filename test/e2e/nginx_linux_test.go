@@ -168,6 +168,9 @@ type nginxRoute struct {
 }
 
 func (m *nginxMatrix) route(r nginxRoute) {
+	if r.scheme == "https" {
+		r.upstream += " tls: {verify: false}," // as nginx
+	}
 	m.routes = append(m.routes, fmt.Sprintf(`{id: %s, uri: /%[1]s/*, %s upstream: {scheme: %s, nodes: {"%s": 1}, %s}}`,
 		r.name, r.options, r.scheme, strings.Join(r.nodes, `": 1, "`), r.upstream))
 	fmt.Fprintf(&m.upstreams, "upstream %s { server %s max_fails=0; keepalive 8; }\n", r.name, strings.Join(r.nodes, " max_fails=0; server "))

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/musterhq/muster/extension/internal/outbound"
 	"github.com/musterhq/muster/internal/luaapi"
 )
 
@@ -75,7 +76,7 @@ func (r *request) send(ctx context.Context, call luaapi.Outbound) (*luaapi.Respo
 	}
 	maps.Copy(req.Header, call.Header)
 	req.Host = cmp.Or(req.Header.Get("Host"), req.Host)
-	resp, err := r.execution.runtime.connections.Transport(call.Verify).RoundTrip(req)
+	resp, err := r.execution.runtime.connections.Transport(outbound.Trust{Verify: call.Verify}).RoundTrip(req)
 	if err != nil {
 		return nil, err
 	}

@@ -2018,21 +2018,26 @@ type UpstreamTls struct {
 	//
 	// Example: gateway-client
 	ClientCertId string `protobuf:"bytes,3,opt,name=client_cert_id,json=clientCertId,proto3" json:"client_cert_id,omitempty"`
-	// Whether the nodes' certificates are verified against the data plane's system CAs. As in
-	// API7, they are not by default.
+	// Whether the nodes' certificates are verified. If the nodes are only IP addresses, the upstream
+	// needs this field, `sni`, `subject_alt_names` or `upstream_host`; `true` alone then requires the
+	// Host header sent to the nodes in their certificates.
 	//
-	// Default: false
-	// Example: true
+	// Default: true
+	// Example: false
 	Verify *bool `protobuf:"varint,4,opt,name=verify,proto3,oneof" json:"verify,omitempty"`
-	// The CA certificates for `verify`, in PEM, instead of the system CAs.
+	// The CA certificates for `verify`, in PEM, instead of the data plane's system CAs. `ca_certs`
+	// takes them as a list.
+	//
+	// Also: ca_certs
 	Ca string `protobuf:"bytes,5,opt,name=ca,proto3" json:"ca,omitempty"`
 	// The server name (SNI) sent to nodes, which `verify` also requires in their certificates.
 	//
 	// Default: the Host header sent to them
 	// Example: orders.internal
 	Sni string `protobuf:"bytes,6,opt,name=sni,proto3" json:"sni,omitempty"`
-	// DNS names and URIs, one of which `verify` requires in a certificate, instead of `sni`.
+	// DNS names, IP addresses and URIs, one of which `verify` requires in a certificate.
 	//
+	// Default: `sni`, or else the nodes' hosts, `upstream_host`, and the `hosts` of the route or service that contains the upstream
 	// Example: [orders.internal, "spiffe://example.com/orders"]
 	SubjectAltNames []string `protobuf:"bytes,7,rep,name=subject_alt_names,json=subjectAltNames,proto3" json:"subject_alt_names,omitempty"`
 	unknownFields   protoimpl.UnknownFields
@@ -2229,7 +2234,7 @@ type ActiveCheck struct {
 	HttpPath string `protobuf:"bytes,6,opt,name=http_path,json=httpPath,proto3" json:"http_path,omitempty"`
 	// Must equal the upstream's `tls.verify`: probes verify certificates as requests do.
 	//
-	// Example: false
+	// Example: true
 	HttpsVerifyCertificate *bool `protobuf:"varint,7,opt,name=https_verify_certificate,json=httpsVerifyCertificate,proto3,oneof" json:"https_verify_certificate,omitempty"`
 	// Additional headers of a probe, each `Name: value`.
 	//
@@ -4084,7 +4089,10 @@ type AccessLog struct {
 	// stdout.
 	//
 	// Example: http://collector.internal:4318/v1/logs
-	OtlpEndpoint  string `protobuf:"bytes,2,opt,name=otlp_endpoint,json=otlpEndpoint,proto3" json:"otlp_endpoint,omitempty"`
+	OtlpEndpoint string `protobuf:"bytes,2,opt,name=otlp_endpoint,json=otlpEndpoint,proto3" json:"otlp_endpoint,omitempty"`
+	// The CA certificates that the collector's certificate is verified against, in PEM, instead of
+	// the data plane's system CAs.
+	OtlpCa        string `protobuf:"bytes,3,opt,name=otlp_ca,json=otlpCa,proto3" json:"otlp_ca,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4129,6 +4137,13 @@ func (x *AccessLog) GetEnabled() bool {
 func (x *AccessLog) GetOtlpEndpoint() string {
 	if x != nil {
 		return x.OtlpEndpoint
+	}
+	return ""
+}
+
+func (x *AccessLog) GetOtlpCa() string {
+	if x != nil {
+		return x.OtlpCa
 	}
 	return ""
 }
@@ -4629,10 +4644,11 @@ const file_muster_v1_resources_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x11\n" +
 	"\x0f_proxy_protocolB\x17\n" +
-	"\x15_keep_escaped_slashes\"[\n" +
+	"\x15_keep_escaped_slashes\"t\n" +
 	"\tAccessLog\x12\x1d\n" +
 	"\aenabled\x18\x01 \x01(\bH\x00R\aenabled\x88\x01\x01\x12#\n" +
-	"\rotlp_endpoint\x18\x02 \x01(\tR\fotlpEndpointB\n" +
+	"\rotlp_endpoint\x18\x02 \x01(\tR\fotlpEndpoint\x12\x17\n" +
+	"\aotlp_ca\x18\x03 \x01(\tR\x06otlpCaB\n" +
 	"\n" +
 	"\b_enabled\"h\n" +
 	"\x0eTrustedProxies\x12\x1c\n" +

@@ -39,7 +39,7 @@ services:
 		Renames:     "upstream_headers",
 		Inspects:    always("request_method", "http_"),
 		Delivery:    commonDelivery,
-		Environment: Environment{Needed: "uri signin"},
+		Environment: Environment{Needed: "uri signin", Related: "ssl_ca"},
 		Phase:       Restricting,
 		Schemas: onRequests(`{
 			"type": "object",
@@ -50,7 +50,7 @@ services:
 				"upstream_headers": {"type": "array", "items": {"type": "string"}, "description": "Headers of the service's response to send upstream. Client headers with these names are removed, in any spelling, also if the service sends none."},
 				"signin": {"type": "string", "maxLength": 4096, "description": "The URL or path to which clients are redirected, with 302, if the service responds with 401."},
 				"always_set_cookie": {"type": "boolean", "default": false, "description": "Whether the service's cookies are also added to responses with a status of 400 or above."},
-				"ssl_verify": {"type": "boolean", "default": true, "description": "Whether the service's certificate is verified."},
+				` + trustFields("the service's") + `,
 				"timeout": {"type": "integer", "default": 60000, "minimum": 1, "maximum": 60000, "description": "Response timeout in milliseconds."}
 			},
 			"required": ["uri"]

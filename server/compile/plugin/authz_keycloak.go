@@ -22,7 +22,7 @@ services:
 		Position:    accessAt(110),
 		Inspects:    always("request_method", "http_authorization"),
 		Delivery:    commonDelivery,
-		Environment: Environment{Needed: "discovery token_endpoint resource_registration_endpoint access_denied_redirect_uri", Related: "client_id client_secret"},
+		Environment: Environment{Needed: "discovery token_endpoint resource_registration_endpoint access_denied_redirect_uri", Related: "client_id client_secret ssl_ca"},
 		Phase:       Authentication,
 		Schemas: onRequests(`{
 			"type": "object",
@@ -42,7 +42,7 @@ services:
 				"cache_ttl_seconds": {"type": "integer", "default": 86400, "minimum": 1, "description": "How long the discovery document is cached, in seconds."},
 				"access_token_expires_in": {"type": "integer", "default": 300, "minimum": 1, "description": "Lifetime of the client's own token in seconds, unless Keycloak specifies one."},
 				"access_token_expires_leeway": {"type": "integer", "default": 0, "minimum": 0, "description": "How many seconds before it expires the token is refreshed."},
-				"ssl_verify": {"type": "boolean", "default": true, "description": "Whether Keycloak's certificate is verified."},
+				` + trustFields("Keycloak's") + `,
 				"timeout": {"type": "integer", "default": 3000, "minimum": 1000, "maximum": 60000, "description": "Response timeout in milliseconds."},
 				` + unused(`grant_type keepalive keepalive_pool keepalive_timeout refresh_token_expires_in refresh_token_expires_leeway`) + `
 			},

@@ -1,6 +1,8 @@
 package plugin
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"net/url"
 	"strconv"
 	"strings"
@@ -14,34 +16,43 @@ import (
 // CalloutPrefix begins the names of the clusters for URLs that plugins have data planes ask.
 const CalloutPrefix = wire.CalloutPrefix
 
-// unverified ends the names of those whose certificates are not verified.
-const unverified = "/unverified"
+const (
+	// unverified ends the names of those whose certificates are not verified.
+	unverified = "/unverified"
+	// ownCA precedes a digest of the CA in the names of those that have one.
+	ownCA = "/ca-"
+)
 
 // callout has a cluster for a URL, which parseURL has taken, and returns its name.
 // All plugins that ask the same server share it.
-func (o *Output) callout(u *url.URL, verify bool) string {
-	part := Callout(u, verify)
+func (o *Output) callout(u *url.URL, trust Trust) string {
+	part := Callout(u, trust)
 	o.add(part)
 	return part.Name
 }
 
-// Callout is the part of an object that has data planes ask a URL. Its name is the cluster's.
-func Callout(u *url.URL, verify bool) Part {
+// Callout is the part of an object that has data planes ask a URL. Its name is the cluster's, and its Config the CA.
+func Callout(u *url.URL, trust Trust) Part {
 	name := CalloutPrefix + u.Scheme + "://" + strings.ToLower(u.Host)
-	if u.Scheme == "https" && !verify {
+	switch {
+	case u.Scheme != "https":
+	case !trust.Verify:
 		name += unverified
+	case trust.CA != "":
+		digest := sha256.Sum256([]byte(trust.CA))
+		return Part{Name: fmt.Sprintf("%s%s%x", name, ownCA, digest[:16]), Config: []byte(trust.CA)}
 	}
 	return Part{Name: name}
 }
 
-// CalloutUpstream is where a cluster for URLs leads, by its name.
-func CalloutUpstream(cluster string) *musterv1.Upstream {
+// CalloutUpstream is where a cluster for URLs leads, by its name and the CA of its part.
+func CalloutUpstream(cluster, ca string) *musterv1.Upstream {
 	origin, insecure := strings.CutSuffix(strings.TrimPrefix(cluster, CalloutPrefix), unverified)
 	u, _ := url.Parse(origin) // callout wrote it
 	port, _ := strconv.Atoi(u.Port())
 	return &musterv1.Upstream{
 		Scheme: u.Scheme, PassHost: "node", Nodes: []*musterv1.Node{{Host: u.Hostname(), Port: int32(port)}},
-		Tls: &musterv1.UpstreamTls{Verify: proto.Bool(u.Scheme == "https" && !insecure)},
+		Tls: &musterv1.UpstreamTls{Verify: proto.Bool(u.Scheme == "https" && !insecure), Ca: ca},
 	}
 }
 

@@ -32,7 +32,7 @@ func EnvironmentOf(name string) (needed, related string) {
 }
 
 // commonDelivery is the part of Plugin.Delivery that has the same names in all plugins. A plugin need not have each field.
-const commonDelivery = "timeout ssl_verify name batch_max_size buffer_duration inactive_timeout max_retry_count retry_delay log_format log_format_extra"
+const commonDelivery = "timeout ssl_verify ssl_ca name batch_max_size buffer_duration inactive_timeout max_retry_count retry_delay log_format log_format_extra"
 
 // always is a Sets or Inspects that does not depend on the configuration.
 func always(variables ...string) func(Config) []string {

@@ -50,7 +50,7 @@ services:
 			return append([]string{"request_method"}, headerVariables(forwardAuthOf(c).Request...)...)
 		},
 		Delivery:    commonDelivery,
-		Environment: Environment{Needed: "uri"},
+		Environment: Environment{Needed: "uri", Related: "ssl_ca"},
 		Phase:       Restricting,
 		Schemas: onRequests(`{
 			"type": "object",
@@ -59,7 +59,7 @@ services:
 				"request_headers": {"type": "array", "items": {"type": "string"}, "description": "Request headers to send to the service."},
 				"upstream_headers": {"type": "array", "items": {"type": "string"}, "description": "Headers of the service's response to send upstream. Client headers with these names are removed, in any spelling, also if the service sends none or is unavailable. X-Consumer-Username is refused in global rules, and on routes that authenticate or restrict consumers."},
 				"client_headers": {"type": "array", "items": {"type": "string"}, "description": "Headers of the service's response to send to a rejected client."},
-				"ssl_verify": {"type": "boolean", "default": true, "description": "Whether the service's certificate is verified."},
+				` + trustFields("the service's") + `,
 				"timeout": {"type": "integer", "default": 3000, "minimum": 1, "maximum": 60000, "description": "Response timeout in milliseconds."},
 				"allow_degradation": {"type": "boolean", "default": false, "description": "Whether requests are allowed while the service is unavailable (fail open)."},
 				"status_on_error": {"type": "integer", "default": 403, "minimum": 200, "maximum": 599, "description": "Status code for clients while the service is unavailable."},
@@ -107,7 +107,6 @@ type forwardAuthSettings struct {
 	Request  []string `json:"request_headers"`
 	Upstream []string `json:"upstream_headers"`
 	Client   []string `json:"client_headers"`
-	Verify   bool     `json:"ssl_verify"`
 	Timeout  int      `json:"timeout"`
 	Optional bool     `json:"allow_degradation"`
 	Failed   int      `json:"status_on_error"`
@@ -129,7 +128,7 @@ func compileForwardAuth(out *Output, config Config) {
 		return structpb.NewListValue(all)
 	}
 	service := map[string]*structpb.Value{
-		"cluster":  structpb.NewStringValue(out.callout(u, c.Verify)),
+		"cluster":  structpb.NewStringValue(out.callout(u, trustOf(config.Struct))),
 		"host":     structpb.NewStringValue(u.Host),
 		"path":     structpb.NewStringValue(u.RequestURI()),
 		"request":  names(c.Request),

@@ -33,11 +33,12 @@ const policyFields = `
 	"redis_keepalive_timeout": {"type": "integer", "default": 60000, "minimum": 1, "maximum": 86400000, "description": "Idle timeout of connections, in milliseconds."},
 	"redis_keepalive_pool": {"type": "integer", "default": 100, "minimum": 1, "maximum": 10000, "description": "Maximum number of connections from a data plane to each server."},
 	"redis_ssl": {"type": "boolean", "default": false, "description": "Whether connections use TLS."},
-	"redis_ssl_verify": {"type": "boolean", "default": false, "description": "Whether the certificate is verified against the data plane's system CAs."},
+	"redis_ssl_verify": {"type": "boolean", "default": true, "description": "Whether certificates are verified. That of a cluster's node, or of a master that sentinels name, must be valid for its address or for one of the configured hosts."},
+	"redis_ssl_ca": ` + caSchema + `,
 	"redis_cluster_nodes": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "Seed nodes as host:port, for policy redis-cluster."},
 	"redis_cluster_name": {"type": "string", "description": "Has no effect: the nodes identify the cluster."},
 	"redis_cluster_ssl": {"type": "boolean", "default": false, "description": "As redis_ssl, for a cluster."},
-	"redis_cluster_ssl_verify": {"type": "boolean", "default": false, "description": "As redis_ssl_verify, for a cluster."},
+	"redis_cluster_ssl_verify": {"type": "boolean", "default": true, "description": "As redis_ssl_verify, for a cluster."},
 	"redis_sentinels": {"type": "array", "minItems": 1, "description": "The sentinels, for policy redis-sentinel.",
 		"items": {"type": "object", "required": ["host", "port"], "properties": {
 			"host": {"type": "string", "minLength": 1, "description": "A sentinel's host."},
@@ -176,13 +177,12 @@ func compileSharedLimit(out *Output, plugin string, config Config) {
 func redisOf(config Config) wire.Redis {
 	var c struct {
 		wire.Redis
-		Host          string   `json:"redis_host"`
-		Port          int      `json:"redis_port"`
-		Timeout       int64    `json:"redis_timeout"`
-		Nodes         []string `json:"redis_cluster_nodes"`
-		ClusterTLS    bool     `json:"redis_cluster_ssl"`
-		ClusterVerify bool     `json:"redis_cluster_ssl_verify"`
-		Sentinels     []struct {
+		Host       string   `json:"redis_host"`
+		Port       int      `json:"redis_port"`
+		Timeout    int64    `json:"redis_timeout"`
+		Nodes      []string `json:"redis_cluster_nodes"`
+		ClusterTLS bool     `json:"redis_cluster_ssl"`
+		Sentinels  []struct {
 			Host string
 			Port int
 		} `json:"redis_sentinels"`
@@ -193,7 +193,7 @@ func redisOf(config Config) wire.Redis {
 	}
 	switch policyOf(config) {
 	case wire.PolicyCluster:
-		c.Addresses, c.TLS, c.Verify = c.Nodes, c.TLS || c.ClusterTLS, c.Verify || c.ClusterVerify
+		c.Addresses, c.TLS = c.Nodes, c.TLS || c.ClusterTLS
 	case wire.PolicySentinel:
 		for _, s := range c.Sentinels {
 			add(s.Host, s.Port)
@@ -201,8 +201,18 @@ func redisOf(config Config) wire.Redis {
 	default:
 		add(c.Host, c.Port)
 	}
+	c.Verify = c.TLS && verifiesRedis(config)
 	c.ConnectTimeout, c.ReadTimeout = cmp.Or(c.ConnectTimeout, c.Timeout), cmp.Or(c.ReadTimeout, c.Timeout)
 	return c.Redis
+}
+
+// verifiesRedis reports whether a limit verifies certificates. A cluster has two fields for that, and true wins.
+func verifiesRedis(config Config) bool {
+	given := config.GetFields()["redis_ssl_verify"]
+	if cluster := config.GetFields()["redis_cluster_ssl_verify"]; cluster != nil && policyOf(config) == wire.PolicyCluster {
+		return cluster.GetBoolValue() || given.GetBoolValue()
+	}
+	return given == nil || given.GetBoolValue()
 }
 
 // IsSharedLimit reports whether the plugin is a limit that package extension counts.
@@ -216,7 +226,7 @@ func sharedLimitPosition() Position { return accessAt(120) }
 func redisEnvironment() Environment {
 	return Environment{
 		Needed: "redis_host redis_cluster_nodes redis_sentinels",
-		Related: `policy redis_port redis_database redis_username redis_password redis_ssl redis_ssl_verify redis_cluster_name
+		Related: `policy redis_port redis_database redis_username redis_password redis_ssl redis_ssl_verify redis_ssl_ca redis_cluster_name
 			redis_cluster_ssl redis_cluster_ssl_verify redis_master_name sentinel_username sentinel_password`,
 	}
 }

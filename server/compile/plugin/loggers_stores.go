@@ -27,9 +27,7 @@ func storeTimeout(unit string, usual int) string {
 	return fmt.Sprintf(`"timeout": {"type": "integer", "minimum": 1, "maximum": 3600000, "default": %d, "description": "%s to wait for each attempt."}`, usual, unit)
 }
 
-func storeVerify(usual bool) string {
-	return fmt.Sprintf(`"ssl_verify": {"type": "boolean", "default": %t, "description": "Whether the store's certificate is verified against the data plane's system CAs."}`, usual)
-}
+func storeTrust() string { return trustFields("the store's") }
 
 func httpLogger() Plugin {
 	return storeLogger(Plugin{
@@ -38,17 +36,17 @@ func httpLogger() Plugin {
 		Example: `
 global_rules:
   http-logger: {uri: "http://logs.internal:8080/gateway"}`,
-		Environment: Environment{Needed: "uri", Related: "auth_header headers"},
+		Environment: Environment{Needed: "uri", Related: "auth_header headers ssl_ca"},
 		Check:       checkHTTPStore,
 	}, `{"type": "object", "required": ["uri"], "properties": {
 		"uri": {"type": "string", "description": "URL to which batches are sent. It may contain a username and password."},
 		"auth_header": {"type": "string", "x-secret": true, "pattern": "^[^\\x00-\\x1f]*$", "description": "The value of the Authorization header."},
 		"concat_method": {"type": "string", "enum": ["json", "new_line"], "default": "json", "description": "Whether a batch is a JSON array, or has one entry per line."},
-		`+storeHeaders+`, `+storeTimeout("Seconds", 3)+`, `+storeVerify(false)+`}}`)
+		`+storeHeaders+`, `+storeTimeout("Seconds", 3)+`, `+storeTrust()+`}}`)
 }
 
 func tcpLogger() Plugin {
-	return storeLogger(Plugin{
+	p := storeLogger(Plugin{
 		Name: "tcp-logger",
 		Text: `Sends a log entry for each request over TCP, in batches.
 
@@ -56,11 +54,18 @@ A batch is a JSON array. Unlike APISIX, muster terminates it with a newline and 
 		Example: `
 global_rules:
   tcp-logger: {host: logstash.internal, port: 5044}`,
-		Environment: Environment{Needed: "host", Related: "port tls tls_options"},
+		Environment: Environment{Needed: "host", Related: "port tls tls_options ssl_ca"},
 		Check:       checkSocketStore,
 	}, `{"type": "object", "required": ["host", "port"], "properties": {`+storeAddress+`, `+storeTLS+`,
 		"tls_options": {"type": "string", "description": "The server name for TLS. The default is the host."},
-		`+storeTimeout("Milliseconds", 1000)+`, `+storeVerify(false)+`}}`)
+		"tls_verify": {"type": "boolean", "description": "APISIX's name for ssl_verify, which it overrides."},
+		`+storeTimeout("Milliseconds", 1000)+`, `+storeTrust()+`}}`)
+	return editedBy(p, func(fields map[string]*structpb.Value) {
+		if verify := fields["tls_verify"]; verify != nil {
+			fields["ssl_verify"] = verify
+			delete(fields, "tls_verify")
+		}
+	})
 }
 
 func udpLogger() Plugin {
@@ -88,15 +93,15 @@ application apisix. flush_limit, drop_limit and pool_size have no effect.`,
 		Example: `
 global_rules:
   syslog: {host: syslog.internal, port: 514}`,
-		Environment: Environment{Needed: "host", Related: "port tls"},
+		Environment: Environment{Needed: "host", Related: "port tls ssl_ca"},
 		Check:       checkSocketStore,
 	}, `{"type": "object", "required": ["host", "port"], "properties": {`+storeAddress+`, `+storeTLS+`,
 		"sock_type": {"type": "string", "enum": ["tcp", "udp"], "default": "tcp", "description": "The transport: a message is a line over TCP, or a UDP datagram."},
-		`+storeTimeout("Milliseconds", 3000)+`, `+storeVerify(false)+`, `+unused("flush_limit drop_limit pool_size")+`}}`)
+		`+storeTimeout("Milliseconds", 3000)+`, `+storeTrust()+`, `+unused("flush_limit drop_limit pool_size")+`}}`)
 }
 
 func kafkaLogger() Plugin {
-	return storeLogger(Plugin{
+	p := storeLogger(Plugin{
 		Name: "kafka-logger",
 		Text: `Writes a log entry for each request to an Apache Kafka topic.
 
@@ -109,7 +114,7 @@ global_rules:
     kafka_topic: requests`,
 		Environment: Environment{Needed: "brokers broker_list", Related: "tls"},
 		Check:       checkKafka,
-		CheckNew:    checkKafkaLogins,
+		CheckNew:    func(c Config) resource.Problems { return append(checkTLSFields(c), checkKafkaLogins(c)...) },
 	}, `{"type": "object", "required": ["kafka_topic"], "oneOf": [{"required": ["brokers"]}, {"required": ["broker_list"]}], "properties": {
 		"brokers": {"type": "array", "minItems": 1, "description": "Seed brokers of the cluster.", "items": {"type": "object", "required": ["host", "port"], "properties": {`+storeAddress+`,
 			"sasl_config": {"type": "object", "required": ["user", "password"], "description": "SASL credentials. The first ones apply to all brokers.", "properties": {
@@ -122,9 +127,26 @@ global_rules:
 		"required_acks": {"type": "integer", "enum": [1, -1], "default": 1, "description": "Whether only the leader (1) or all in-sync replicas (-1) must acknowledge a message."},
 		"meta_format": {"type": "string", "enum": ["default", "origin"], "default": "default", "description": "With origin, an entry is the raw HTTP request."},
 		"tls": {"type": "object", "description": "If set, connections use TLS.", "properties": {
-			"verify": {"type": "boolean", "default": false, "description": "Whether the brokers' certificates are verified."}}},
+			"verify": {"type": "boolean", "default": true, "description": "Whether the brokers' certificates are verified. Each must be valid for its broker's address or for the host of a seed."},
+			"ca": `+caSchema+`}},
 		`+storeTimeout("Seconds", 3)+`, `+unused(`cluster_name api_version meta_refresh_interval
 			producer_type producer_batch_num producer_batch_size producer_max_buffering producer_time_linger`)+`}}`)
+	return editedBy(p, func(fields map[string]*structpb.Value) {
+		if tls := fields["tls"].GetStructValue(); tls != nil && tls.GetFields()["verify"] == nil {
+			proto.Merge(tls, &structpb.Struct{Fields: map[string]*structpb.Value{"verify": structpb.NewBoolValue(true)}})
+		}
+	})
+}
+
+// editedBy has a plugin compile an edited copy of each configuration.
+func editedBy(p Plugin, edit func(fields map[string]*structpb.Value)) Plugin {
+	compile := p.Compile
+	p.Compile = func(out *Output, c Config) {
+		c.Struct = proto.CloneOf(c.Struct)
+		edit(c.GetFields())
+		compile(out, c)
+	}
+	return p
 }
 
 func lokiLogger() Plugin {
@@ -138,7 +160,7 @@ global_rules:
   loki-logger:
     endpoint_addrs: ["http://loki.internal:3100"]
     log_labels: {job: gateway, service: $service_name}`,
-		Environment: Environment{Needed: "endpoint_addrs", Related: "tenant_id headers"},
+		Environment: Environment{Needed: "endpoint_addrs", Related: "tenant_id headers ssl_ca"},
 		Check: func(c Config) resource.Problems {
 			problems := checkHTTPStore(c)
 			for _, name := range sortedKeys(c.GetFields()["log_labels"].GetStructValue().GetFields()) {
@@ -152,7 +174,7 @@ global_rules:
 		"endpoint_uri": {"type": "string", "pattern": "^/", "default": "/loki/api/v1/push", "description": "The path of the push API."},
 		"tenant_id": {"type": "string", "default": "fake", "description": "The value of the X-Scope-OrgID header. VictoriaLogs accepts only digits."},
 		"log_labels": {"type": "object", "additionalProperties": {"type": "string"}, "default": {"job": "apisix"}, "description": "The labels. Values may contain variables; each set of values is a stream in Loki."},
-		`+storeHeaders+`, `+storeTimeout("Milliseconds", 3000)+`, `+storeVerify(false)+`, `+unused("keepalive keepalive_timeout keepalive_pool")+`}}`)
+		`+storeHeaders+`, `+storeTimeout("Milliseconds", 3000)+`, `+storeTrust()+`, `+unused("keepalive keepalive_timeout keepalive_pool")+`}}`)
 }
 
 func elasticsearchLogger() Plugin {
@@ -172,7 +194,7 @@ global_rules:
   elasticsearch-logger:
     endpoint_addrs: ["https://search.internal:9200"]
     field: {index: "gateway-{%Y.%m.%d}"}`,
-		Environment: Environment{Needed: "endpoint_addr endpoint_addrs", Related: "auth headers"},
+		Environment: Environment{Needed: "endpoint_addr endpoint_addrs", Related: "auth headers ssl_ca"},
 		Check:       checkHTTPStore,
 	}, `{"type": "object", "required": ["field"], "oneOf": [{"required": ["endpoint_addrs"]}, {"required": ["endpoint_addr"]}], "properties": {`+storeURLs+`,
 		"endpoint_addr": {"type": "string", "description": "The older form of endpoint_addrs: one URL."},
@@ -181,7 +203,7 @@ global_rules:
 		"auth": {"type": "object", "required": ["username", "password"], "description": "For basic authentication.", "properties": {
 			"username": {"type": "string", "description": "The username."},
 			"password": {"type": "string", "x-secret": true, "description": "The user's password."}}},
-		`+storeHeaders+`, `+storeTimeout("Seconds", 10)+`, `+storeVerify(true)+`}}`)
+		`+storeHeaders+`, `+storeTimeout("Seconds", 10)+`, `+storeTrust()+`}}`)
 }
 
 func otlpLogger() Plugin {
@@ -193,12 +215,12 @@ The entry is the body of a log record, as a map. APISIX has no such plugin.`,
 		Example: `
 global_rules:
   otlp-logger: {uri: "http://collector.internal:4318/v1/logs", resource: {service.name: edge}}`,
-		Environment: Environment{Needed: "uri", Related: "headers"},
+		Environment: Environment{Needed: "uri", Related: "headers ssl_ca"},
 		Check:       checkHTTPStore,
 	}, `{"type": "object", "required": ["uri"], "properties": {
 		"uri": {"type": "string", "description": "The collector's URL, with its path."},
 		"resource": {"type": "object", "additionalProperties": {"type": "string"}, "description": "Resource attributes. service.name defaults to muster; service.instance.id and host.name identify the data plane."},
-		`+storeHeaders+`, `+storeTimeout("Seconds", 10)+`, `+storeVerify(true)+`}}`)
+		`+storeHeaders+`, `+storeTimeout("Seconds", 10)+`, `+storeTrust()+`}}`)
 }
 
 var (

@@ -31,7 +31,7 @@ services:
 		Renames:     "send_headers_upstream",
 		Inspects:    always("request_method", "http_"),
 		Delivery:    commonDelivery,
-		Environment: Environment{Needed: "host"},
+		Environment: Environment{Needed: "host", Related: "ssl_ca"},
 		Phase:       Authentication,
 		Schemas: onRequests(`{
 			"type": "object",
@@ -42,7 +42,7 @@ services:
 				"with_consumer": {"type": "boolean", "default": false, "description": "Whether the input has consumer.username. API7 sends the whole consumer."},
 				"with_route": {"type": "boolean", "default": false, "description": "Whether the input has route, with its own id, name, uris, hosts, methods and labels. Not in a global rule."},
 				"with_service": {"type": "boolean", "default": false, "description": "Whether the input has service, with id, name, hosts and labels. Not in a global rule."},
-				"ssl_verify": {"type": "boolean", "default": true, "description": "Whether OPA's certificate is verified."},
+				` + trustFields("OPA's") + `,
 				"timeout": {"type": "integer", "default": 3000, "minimum": 1, "maximum": 60000, "description": "Response timeout in milliseconds."},
 				` + unused(`keepalive keepalive_pool keepalive_timeout`) + `
 			},

@@ -72,7 +72,7 @@ services:
 		Environment: Environment{
 			Needed: `discovery public_key jwks_uri authorization_endpoint token_endpoint introspection_endpoint end_session_endpoint
 				claim_validator.issuer.valid_issuers`,
-			Related: "client_id client_secret redirect_uri post_logout_redirect_uri",
+			Related: "client_id client_secret redirect_uri post_logout_redirect_uri ssl_ca",
 		},
 		Phase: Authentication,
 		Schemas: onRequests(`{
@@ -117,7 +117,7 @@ services:
 				"set_userinfo_header": {"type": "boolean", "default": true, "description": "Whether the token's claims are sent upstream in X-Userinfo, in base64."},
 				"set_access_token_header": {"type": "boolean", "default": true, "description": "Whether the token is sent upstream in X-Access-Token."},
 				"access_token_in_authorization_header": {"type": "boolean", "default": false, "description": "Whether the token is sent only in Authorization."},
-				"ssl_verify": {"type": "boolean", "default": true, "description": "Whether data planes verify the provider's certificate."},
+				` + trustFields("the provider's") + `,
 				"jwk_expires_in": {"description": "Seconds after which data planes fetch the keys again, if fewer than 60."},
 				"use_jwks": {"description": "Confirms that bearer tokens are verified with the provider's keys, which is the default here. APISIX introspects them without it."},
 				"timeout": {"type": "integer", "default": 3, "minimum": 1, "description": "Seconds to wait for the keys."},
@@ -158,6 +158,7 @@ func tokenFilter(name string) Shared {
 }
 
 type openIDConfig struct {
+	Trust
 	openIDLogin
 	openIDChecks
 	Discovery  string `json:"discovery"`
@@ -178,7 +179,6 @@ type openIDConfig struct {
 	Userinfo        bool  `json:"set_userinfo_header"`
 	AccessToken     bool  `json:"set_access_token_header"`
 	InAuthorization bool  `json:"access_token_in_authorization_header"`
-	Verify          bool  `json:"ssl_verify"`
 	Timeout         int64 `json:"timeout"`
 
 	// rule is set only while the plugin is compiled.
@@ -289,7 +289,7 @@ func compileOpenID(out *Output, config Config) {
 		provider.Issuer = known.issuer
 		provider.JwksSourceSpecifier = &jwtv3.JwtProvider_RemoteJwks{RemoteJwks: &jwtv3.RemoteJwks{
 			HttpUri: &corev3.HttpUri{
-				Uri: at, HttpUpstreamType: &corev3.HttpUri_Cluster{Cluster: out.callout(parseURL(at), c.Verify)},
+				Uri: at, HttpUpstreamType: &corev3.HttpUri_Cluster{Cluster: out.callout(parseURL(at), c.Trust)},
 				Timeout: durationpb.New(time.Duration(c.Timeout) * time.Second),
 			},
 			AsyncFetch: &jwtv3.JwksAsyncFetch{FastListener: true},

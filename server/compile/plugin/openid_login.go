@@ -237,7 +237,7 @@ func (c openIDConfig) compileLogin(out *Output, provider openIDProvider) string 
 	sameSite := &oauth2v3.CookieConfig{SameSite: oauth2v3.CookieConfig_LAX} // the provider sends browsers back
 	config := &oauth2v3.OAuth2Config{
 		TokenEndpoint: &corev3.HttpUri{
-			Uri: c.Token, HttpUpstreamType: &corev3.HttpUri_Cluster{Cluster: out.callout(parseURL(c.Token), c.Verify)},
+			Uri: c.Token, HttpUpstreamType: &corev3.HttpUri_Cluster{Cluster: out.callout(parseURL(c.Token), c.Trust)},
 			Timeout: durationpb.New(time.Duration(c.Timeout) * time.Second),
 		},
 		AuthorizationEndpoint: authorize.String(),

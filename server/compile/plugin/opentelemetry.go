@@ -60,6 +60,7 @@ global_rules:
 			"properties": {
 				"collector": {"type": "object", "properties": {
 					"address": {"type": "string", "default": "`+defaultCollector+`", "description": "The collector's OTLP/HTTP address: HOST:PORT, optionally prefixed with https://."},
+					`+trustFields("the collector's")+`,
 					"request_timeout": {"type": "integer", "minimum": 1, "default": 3, "description": "Timeout in seconds."},
 					"request_headers": {"type": "object", "additionalProperties": {"type": "string"}, "x-secret": true, "description": "Headers for the collector, such as Authorization."}
 				}},
@@ -215,6 +216,7 @@ func TracedByAll(part []byte) (*structpb.Struct, []*tracingv3.CustomTag) {
 // TraceCollector is where spans go.
 type TraceCollector struct {
 	URL     *url.URL
+	Trust   Trust
 	Timeout time.Duration
 	Headers map[string]string
 	// Service is the `service.name` of all spans, Resource their other attributes.
@@ -243,6 +245,7 @@ func readCollector(config Config) *TraceCollector {
 	config.decode(&c)
 	out := &TraceCollector{
 		Timeout: time.Duration(cmp.Or(c.Collector.Timeout, 3)) * time.Second, Headers: c.Collector.Headers,
+		Trust:   trustOf(config.GetFields()["collector"].GetStructValue()),
 		Service: "APISIX", Resource: map[string]string{},
 	}
 	address := cmp.Or(c.Collector.Address, defaultCollector)

@@ -16,8 +16,9 @@ import (
 )
 
 func proxyMirror() Plugin {
-	const server = `"host": {"type": "string", "pattern": "^(http|grpc)s?://([0-9a-zA-Z.-]+|\\[[0-9a-fA-F:]+\\])(:[0-9]{1,5})?$", "description": "Scheme and address of the server: http, https, grpc or grpcs."},
-		"sample_ratio": {"type": "number", "default": 1, "minimum": 0.00001, "maximum": 1, "description": "The fraction of requests to mirror."}`
+	server := `"host": {"type": "string", "pattern": "^(http|grpc)s?://([0-9a-zA-Z.-]+|\\[[0-9a-fA-F:]+\\])(:[0-9]{1,5})?$", "description": "Scheme and address of the server: http, https, grpc or grpcs."},
+		"sample_ratio": {"type": "number", "default": 1, "minimum": 0.00001, "maximum": 1, "description": "The fraction of requests to mirror."},
+		` + trustFields("the server's")
 	return Plugin{
 		Name: "proxy-mirror",
 		Text: `Mirrors all or a sample of requests to another server, whose responses are discarded.
@@ -34,7 +35,7 @@ services:
     routes:
       - {name: orders, uris: [/orders/*]}`,
 		Position:    accessAt(220),
-		Environment: Environment{Needed: "host others"},
+		Environment: Environment{Needed: "host others", Related: "ssl_ca"},
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
@@ -84,7 +85,17 @@ func mirrored(at string, config *structpb.Struct) (*musterv1.Upstream, resource.
 	if u.Port() != "" && (port == 0 || port > 65535) {
 		return nil, problemAt(at, resource.CodeInvalid, "has no valid port", "1 to 65535")
 	}
-	return &musterv1.Upstream{Scheme: u.Scheme, Nodes: []*musterv1.Node{{Host: u.Hostname(), Port: int32(port)}}}, nil
+	server := &musterv1.Upstream{Scheme: u.Scheme, Nodes: []*musterv1.Node{{Host: u.Hostname(), Port: int32(port)}}}
+	switch trust := trustOf(config); {
+	case !resource.UsesTLS(server):
+	case !trust.Verify:
+		server.Tls = &musterv1.UpstreamTls{Verify: new(false)}
+	case resource.HasServerName(server):
+		server.Tls = &musterv1.UpstreamTls{Ca: trust.CA, Sni: u.Hostname()}
+	default:
+		server.Tls = &musterv1.UpstreamTls{Ca: trust.CA, SubjectAltNames: []string{u.Hostname()}}
+	}
+	return server, nil
 }
 
 // copies bounds what copies take of a data plane if their server does not answer.

@@ -20,7 +20,7 @@ import (
 // own: `x-unsupported` refuses a field that API7 knows, with the reason, `x-only`
 // refuses all of its values but some, with the reason `x-reason`, `x-secret` marks a
 // field that may hold a secret, `x-ignored` one that API7 accepts without knowing
-// it, with what to write instead, and `x-unused` one without effect here.
+// it, with what to write instead, `x-unused` one without effect here, and `x-ca` one with CA certificates.
 type Schema struct {
 	Type             string             `json:"type"`
 	Description      string             `json:"description"`
@@ -45,6 +45,7 @@ type Schema struct {
 	Secret           bool               `json:"x-secret"`
 	Ignored          string             `json:"x-ignored"`
 	Unused           bool               `json:"x-unused"`
+	CA               bool               `json:"x-ca"`
 
 	pattern *regexp.Regexp
 	// public are the fields below it that never hold a secret, by path.
@@ -142,6 +143,9 @@ func (s *Schema) check(path string, v *structpb.Value) resource.Problems {
 	case *structpb.Value_NumberValue:
 		return s.checkNumber(k.NumberValue, problem)
 	case *structpb.Value_StringValue:
+		if s.CA {
+			return resource.CheckAuthorities(path, k.StringValue)
+		}
 		return s.checkString(k.StringValue, problem)
 	case *structpb.Value_ListValue:
 		return s.checkList(path, k.ListValue.GetValues(), problem)

@@ -2,6 +2,7 @@ package plugin
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 
@@ -64,7 +65,8 @@ services:
 				}}}
 			}
 		}`).on(`{"x-unsupported": "use it on a service, for all its routes"}`, resource.WhereGlobalRule),
-		Check: func(config Config) resource.Problems { return eachSplit(&Output{}, config) },
+		Check:    func(config Config) resource.Problems { return eachSplit(&Output{}, config) },
+		CheckNew: checkNewInlineUpstreams,
 		Compile: func(out *Output, config Config) {
 			eachSplit(out, config)
 		},
@@ -123,7 +125,7 @@ func shareOf(out *Output, at string, to *structpb.Struct) (Share, resource.Probl
 	if share.ID != "" {
 		return share, problemAt(at+".upstream", resource.CodeConflict, "upstream and upstream_id are mutually exclusive", "keep one of them")
 	}
-	u, problems := inlineUpstream(inline)
+	u, problems := inlineUpstream(inline, resource.Validator{Stored: true})
 	share.Upstream = out.upstream("traffic-split", at+".upstream", u, Tuning{})
 	return share, under(at+".upstream", problems)
 }
@@ -158,8 +160,32 @@ func routeChanges(changes []*mutationrulesv3.HeaderMutation) (add []*corev3.Head
 	return add, remove
 }
 
+// checkNewInlineUpstreams applies the rules that stored upstreams need not meet.
+func checkNewInlineUpstreams(config Config) (problems resource.Problems) {
+	for path, inline := range InlineUpstreams(config.Struct) {
+		_, found := inlineUpstream(inline, resource.Validator{})
+		refused, _ := found.Warnings()
+		problems = append(problems, under(path, refused)...)
+	}
+	return problems
+}
+
+// InlineUpstreams yields the upstreams that a configuration of traffic-split defines, with their paths.
+func InlineUpstreams(config *structpb.Struct) iter.Seq2[string, *structpb.Struct] {
+	return func(yield func(string, *structpb.Struct) bool) {
+		for i, rule := range items(config, "rules") {
+			for j, to := range items(rule, "weighted_upstreams") {
+				inline := to.GetFields()["upstream"].GetStructValue()
+				if inline != nil && !yield(fmt.Sprintf("rules[%d].weighted_upstreams[%d].upstream", i, j), inline) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // inlineUpstream reads an upstream that stands in a plugin's configuration.
-func inlineUpstream(config *structpb.Struct) (*musterv1.Upstream, resource.Problems) {
+func inlineUpstream(config *structpb.Struct, validator resource.Validator) (*musterv1.Upstream, resource.Problems) {
 	text, err := config.MarshalJSON()
 	if err != nil {
 		return nil, problemAt("", resource.CodeInvalid, "cannot be encoded as JSON", "")
@@ -168,7 +194,7 @@ func inlineUpstream(config *structpb.Struct) (*musterv1.Upstream, resource.Probl
 	u := r.GetUpstream()
 	if len(problems) == 0 {
 		u.Id = "inline" // which those of the group have
-		problems = resource.Validate(r)
+		problems = validator.Resource(r)
 	}
 	if u.GetTls().GetClientCertId() != "" {
 		problems = append(problems, problemAt("tls.client_cert_id", resource.CodeUnsupported, "is not supported here", "define it in the group's upstreams, and refer to it with upstream_id")...)

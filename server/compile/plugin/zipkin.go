@@ -24,12 +24,13 @@ global_rules:
   zipkin: {endpoint: "http://127.0.0.1:9411/api/v2/spans", sample_ratio: 0.1}`,
 		Position:    rewriteAt(20),
 		Delivery:    commonDelivery,
-		Environment: Environment{Needed: "endpoint", Related: "server_addr"},
+		Environment: Environment{Needed: "endpoint", Related: "server_addr ssl_ca"},
 		Schemas: onRequests(`{
 			"type": "object",
 			"required": ["endpoint", "sample_ratio"],
 			"properties": {
 				"endpoint": {"type": "string", "description": "The URL to which spans are sent."},
+				` + trustFields("the collector's") + `,
 				"sample_ratio": {"type": "number", "minimum": 0.00001, "maximum": 1, "description": "The fraction of requests to trace, among those whose headers carry no sampling decision."},
 				"service_name": {"type": "string", "default": "APISIX", "description": "The gateway's name in spans."},
 				"server_addr": {"type": "string", "description": "The gateway's IPv4 address in spans."},
@@ -50,7 +51,7 @@ global_rules:
 			fields := config.withDefaults()
 			// Spans leave as the entries of an http-logger do.
 			maps.Copy(fields, map[string]any{
-				"name": "zipkin", "uri": fields["endpoint"], "ssl_verify": true, "timeout": 3,
+				"name": "zipkin", "uri": fields["endpoint"], "timeout": 3,
 				"batch_max_size": 1000, "inactive_timeout": 1, "buffer_duration": 1, "max_retry_count": 60, "retry_delay": 1,
 			})
 			out.call("zipkin", fields, failOpen)

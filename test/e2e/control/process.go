@@ -39,6 +39,11 @@ func Start(binary string, args ...string) (*Process, error) {
 	return startProcess(binary, nil, args...)
 }
 
+// StartWith is Start with further environment variables.
+func StartWith(binary string, env []string, args ...string) (*Process, error) {
+	return startProcess(binary, env, args...)
+}
+
 func startProcess(binary string, env []string, args ...string) (*Process, error) {
 	cmd := exec.Command(binary, args...)
 	cmd.Env = append(os.Environ(), env...)

@@ -88,6 +88,7 @@ test("errors appear at their fields, and markup stays text", async () => {
       [{ Name: "echo", Nodes: "a" }, { Name: "A service has this name already" }],
       [{ Name: "a", Nodes: "http://a/path" }, { Nodes: "without a path" }],
       [{ Name: "a", Nodes: "https://a b" }, { Nodes: "the same scheme" }],
+      [{ Name: "a", Nodes: "https://10.0.0.5" }, { Nodes: "nodes are IP addresses" }],
       [
         { Name: markup, Nodes: "a:99999", Hosts: markup, Paths: markup, Methods: markup },
         { Nodes: "99999", Hosts: "<img", Paths: "<img", Methods: "<IMG" },

@@ -1,4 +1,5 @@
 // The forms for a service with its first route, and for a further route.
+import { useState } from "preact/hooks";
 import * as api from "../api/calls";
 import { useQuery } from "../api/hooks";
 import { kindOf, labelOf } from "../objects";
@@ -25,7 +26,12 @@ const fields = {
 };
 
 const nameOf = ({ name }: Values) => (name || "example").trim();
-const nodesOf = ({ nodes }: Values) => (listOf(nodes).length > 0 ? upstreamOf("nodes", nodes) : undefined);
+const tlsOf = ({ sni, ca, unverified }: Values) =>
+  sni || ca || unverified
+    ? { sni: sni?.trim() || undefined, ca: ca || undefined, verify: unverified ? false : undefined }
+    : undefined;
+const nodesOf = (values: Values) =>
+  listOf(values.nodes).length > 0 ? { ...upstreamOf("nodes", values.nodes), tls: tlsOf(values) } : undefined;
 const pluginsOf = ({ key }: Values) => (key ? { "key-auth": { hide_credentials: true } } : undefined);
 
 const matchOf = ({ paths, methods }: Values) => ({
@@ -62,6 +68,37 @@ function MatchFields({ hosts }: { hosts: string }) {
 
 const nodesHint = "The servers that get the requests, as HOST:PORT or https://HOST:PORT.";
 
+/** The field for nodes and, if they have TLS, those that say what their certificates must prove. */
+function NodeFields(props: { hint: string; required?: boolean; placeholder?: string }) {
+  const [secure, setSecure] = useState(false);
+  return (
+    <>
+      <Field
+        label="Nodes"
+        name="nodes"
+        {...props}
+        onInput={({ currentTarget }) => setSecure(/s:\/\//.test(currentTarget.value))}
+      />
+      {secure && (
+        <>
+          <Field
+            label="Name in their certificates"
+            name="sni"
+            hint="Needed for IP addresses. Empty: the nodes' names or the hosts."
+          />
+          <Field label="Their CA" name="ca" type="lines" hint="In PEM. Empty: the system CAs of the data planes." />
+          <Field
+            label="Accept any certificate"
+            name="unverified"
+            type="checkbox"
+            hint="Whoever intercepts the connections can then read and change the requests."
+          />
+        </>
+      )}
+    </>
+  );
+}
+
 const tryRoute =
   (group: string) =>
   ({ keys }: Outcome) => {
@@ -83,7 +120,7 @@ export function AddService(props: FormProps) {
     <ObjectForm {...props} fields={fields} propose={propose} result={tryRoute(group)}>
       <Field label="Name" name="name" required placeholder="shop" />
       <MatchFields hosts="Empty: any host." />
-      <Field label="Nodes" name="nodes" required placeholder="10.0.0.5:8080 10.0.0.6:8080" hint={nodesHint} />
+      <NodeFields required placeholder="10.0.0.5:8080 10.0.0.6:8080" hint={nodesHint} />
       <Field
         label="Require an API key"
         name="key"
@@ -129,7 +166,7 @@ export function AddRoute(props: FormProps) {
           <ReferenceField group={group} kind="service" label="Service" required initial={service} />
           <Field label="Name" name="name" required placeholder="orders" />
           <MatchFields hosts="Empty: those of the service." />
-          <Field label="Nodes" name="nodes" hint={`${nodesHint} Empty: those of the service.`} />
+          <NodeFields hint={`${nodesHint} Empty: those of the service.`} />
           <Field
             label="Require an API key"
             name="key"

@@ -71,6 +71,9 @@ function answerOf({ name, type, steps }: Question, text = ""): Fields {
   const field = steps.at(-1) ?? "";
   if (type === "nodes") {
     const { nodes, scheme } = upstreamOf(name, text);
+    // The form has no field for a name, so the certificates of addresses must have the requests' Host.
+    const addresses = nodes?.every(({ host = "" }) => /^[\d.]+$|:/.test(host));
+    if (scheme?.endsWith("s") && addresses) return { nodes, scheme, tls: { verify: true } };
     return scheme ? { nodes, scheme } : { nodes };
   }
   if (type !== "json") return { [field]: type === "list" ? listOf(text) : type === "text" ? text.trim() : text };

@@ -109,6 +109,7 @@ interface FieldProps
   options?: [string, string][];
   /** The id of a datalist with suggestions. */
   list?: string;
+  onInput?: (event: { currentTarget: { value: string } }) => void;
   /** Shown below the control. */
   children?: ComponentChildren;
 }

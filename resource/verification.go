@@ -1,0 +1,48 @@
+package resource
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+)
+
+// UsesTLS reports whether an upstream's scheme has TLS.
+func UsesTLS(u *musterv1.Upstream) bool {
+	return u.GetScheme() == "https" || u.GetScheme() == "grpcs" || u.GetScheme() == "tls"
+}
+
+// Verifies reports whether the certificates of an upstream's nodes are verified. tls may be nil.
+func Verifies(tls *musterv1.UpstreamTls) bool {
+	return tls == nil || tls.Verify == nil || tls.GetVerify()
+}
+
+// HasServerName reports whether an upstream has a DNS name for its nodes outside its field tls.
+func HasServerName(u *musterv1.Upstream) bool {
+	return u.GetPassHost() == "rewrite" || slices.ContainsFunc(u.GetNodes(), func(n *musterv1.Node) bool {
+		_, err := netip.ParseAddr(strings.Trim(n.GetHost(), "[]"))
+		return err != nil
+	})
+}
+
+// verification checks that an upstream with TLS says what its nodes must prove.
+func (c *checker) verification(path string, u *musterv1.Upstream) {
+	tls := u.GetTls()
+	hasNodes := len(u.GetNodes()) > 0 || u.GetServiceName() != ""
+	named := HasServerName(u) || tls.GetSni() != "" || len(tls.GetSubjectAltNames()) > 0
+	chosen := tls != nil && tls.Verify != nil
+	if hasNodes && !named && !chosen {
+		c.add(joinPath(path, "tls"), CodeRequired, "the nodes are IP addresses, so the name in their certificates is unknown",
+			"set tls.sni to that name, or tls.verify to false to accept any certificate")
+	}
+
+	active, at := u.GetChecks().GetActive(), joinPath(path, "checks.active.https_verify_certificate")
+	switch {
+	case active == nil || active.HttpsVerifyCertificate == nil || active.GetType() == "tcp":
+	case Verifies(tls) && !active.GetHttpsVerifyCertificate():
+		c.add(at, CodeUnsupported, "probes verify certificates as requests do, according to tls.verify", "remove it, or set tls.verify to false too")
+	case !Verifies(tls) && active.GetHttpsVerifyCertificate(): // APISIX's tools write this default out
+		c.warn(at, "has no effect: with tls.verify false, probes accept any certificate too", "remove it, or tls.verify")
+	}
+}
