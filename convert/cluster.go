@@ -39,6 +39,9 @@ type Cluster struct {
 	// Class is the name of the objects' IngressClass, and Proxy the GatewayProxy of that or of their Gateway, if any.
 	Class string
 	Proxy File
+	// Inherited are the objects by which another controller guarded all Ingresses of the class: the ConfigMap of ingress-nginx,
+	// and global KongClusterPlugins. They close the routes that they guarded.
+	Inherited []File
 }
 
 // ForAPISIX reports whether the paths of an Ingress with these annotations match as with APISIX's controller.
@@ -85,7 +88,7 @@ type Guard struct {
 func (c Cluster) Objects(files []File) *Result {
 	k := newKubernetes(newConverter(c.Plugins), &c)
 	var documents []*value
-	for _, file := range files {
+	for _, file := range slices.Concat(c.Inherited, files) {
 		if document := k.parse(file); document != nil {
 			documents = append(documents, document)
 		}

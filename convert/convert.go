@@ -70,6 +70,9 @@ type Options struct {
 	Plugins resource.PluginSet
 	// Env finds environment variables, as in resource.Decoder. In Kong's files, a whole value can also be $NAME.
 	Env func(name string) (value string, found bool)
+	// OldKong gives the fields that Kong's files omit the defaults of Kong before 3.14: routes also take plain HTTP, upstreams get
+	// credentials, and no certificate is verified.
+	OldKong bool
 }
 
 // Files converts texts.
@@ -80,7 +83,7 @@ func Files(files []File, o Options) (*Result, error) {
 		return nil, fmt.Errorf("unknown format %q; supported formats are %s", o.From, strings.Join(Formats(), ", "))
 	}
 	c := newConverter(o.Plugins)
-	c.notesWarnings = true
+	c.notesWarnings, c.oldKong = true, o.OldKong
 	var decoder resource.Decoder
 	if o.Env != nil {
 		c.env = &environment{find: o.Env, given: map[string]bool{}}

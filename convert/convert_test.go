@@ -81,7 +81,8 @@ func TestFiles(t *testing.T) {
 				kept.Files = append(kept.Files, f)
 				files = append(files, convert.File{Name: f.Name, Data: f.Data})
 			}
-			converted, err := convert.Files(files, convert.Options{Plugins: plugins, Env: envOf(string(archive.Comment))})
+			// The cases are files of older Kongs, unless they name 3.14.
+			converted, err := convert.Files(files, convert.Options{Plugins: plugins, Env: envOf(string(archive.Comment)), OldKong: !strings.Contains(string(archive.Comment), "Kong 3.14")})
 			if err != nil {
 				t.Fatal(err)
 			}

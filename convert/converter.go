@@ -40,6 +40,8 @@ type converter struct {
 	// withOpenAPI is set if the files include OpenAPI documents. The global plugins of kongFiles apply to those too.
 	withOpenAPI bool
 	kongFiles   *kong
+	// oldKong is [Options.OldKong].
+	oldKong bool
 	// env is nil unless variables are substituted.
 	env *environment
 	// namespaceOf is [Cluster.namespaceOf] in a running cluster, and nil otherwise.

@@ -97,8 +97,8 @@ func (k *kubernetes) htpasswd(i ingress) (config map[string]any, problem string)
 // authRequest returns the configuration of auth-request.
 func (k *kubernetes) authRequest(i ingress, to plugins, address *value) map[string]any {
 	config, headers := map[string]any{"uri": strings.TrimSpace(address.text())}, map[string]string{"X-Sent-From": "nginx-ingress-controller"}
-	if !strings.HasPrefix(strings.TrimSpace(address.text()), "http:") {
-		config["ssl_verify"] = false // nginx does not verify the service's certificate
+	if !i.flag(true, "auth-ssl-verify") {
+		config["ssl_verify"] = false
 	}
 	if method := i.note("auth-method").text(); method != "" {
 		config["method"], headers["X-Original-URI"], headers["X-Scheme"] = method, "$request_uri", "$scheme"
@@ -206,6 +206,9 @@ func (k *kubernetes) pathAuth(i ingress, r *kubeRoute, shared pathPlugins, h Hos
 	if chosen {
 		k.close(r.GetPlugins(), resource.WhereRoute, "auth-url", "its host can have no variable but $host, in a rule with an exact host, and $scheme needs the redirect to HTTPS", from)
 		return
+	}
+	if isPodURL(config["uri"].(string)) {
+		config["ssl_verify"] = false
 	}
 	if !k.forwardAuth(r, config, from) {
 		k.add(r.GetPlugins(), resource.WhereRoute, "auth-request", config, from)

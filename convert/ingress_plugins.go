@@ -50,7 +50,11 @@ func (k *kubernetes) ingressPlugins(i ingress, s *kubeService) pathPlugins {
 		if target, err := url.Parse(address); err != nil || target.Host == "" {
 			v.expect("a URL with a fixed host")
 		} else {
-			add("proxy-mirror", map[string]any{"host": target.Scheme + "://" + target.Host}, v)
+			config := map[string]any{"host": target.Scheme + "://" + target.Host}
+			if isPodURL(address) {
+				config["ssl_verify"] = false
+			}
+			add("proxy-mirror", config, v)
 			if strings.Trim(target.Path, "/") != "" {
 				k.left(v, "is converted without its path: copies keep the request's", "")
 			}

@@ -124,8 +124,8 @@ func (k *kubernetes) backendTLS(i ingress, to plugins, up *musterv1.Upstream) {
 		return
 	}
 	tls := &musterv1.UpstreamTls{Sni: i.note("proxy-ssl-name").text()}
-	if i.note("proxy-ssl-verify").text() == "on" {
-		tls.Verify = proto.Bool(true)
+	if verify := i.note("proxy-ssl-verify").text(); verify == "on" || verify == "off" {
+		tls.Verify = new(verify == "on")
 	}
 	if ref := i.note("proxy-ssl-secret"); ref != nil {
 		entries, found := k.entries(i, "Secret", ref)

@@ -296,6 +296,9 @@ func (k *kong) field(v *value, kind, name string) *value {
 	return fallback
 }
 
+// safeguard reads a boolean that is true by default since Kong 3.14, and was false before.
+func (k *kong) safeguard(v *value) bool { return v.is(!k.oldKong) }
+
 func (k *kong) readService(v *value) {
 	s := &kongService{kongObject: kongObject{value: v, plugins: kongPlugins{}}}
 	s.name = cmp.Or(v.get("name").text(), v.get("id").text(), v.get("host").text(), v.get("url").text())
@@ -385,6 +388,10 @@ func (k *kong) writeService(s *kongService) {
 	keepsHost := keeping > len(routes)/2
 	if s.passHost, s.hostHeader = s.upstream.GetPassHost(), s.upstream.GetUpstreamHost(); keepsHost {
 		service.Upstream.PassHost, service.Upstream.UpstreamHost = "", ""
+	}
+	if keeping > 0 && s.upstream.GetTls().GetVerify() && resource.HasServerName(&musterv1.Upstream{Nodes: s.upstream.GetNodes()}) {
+		k.left(s.value, "requires the names of its nodes in their certificates, while Kong requires the client's Host for preserve_host",
+			"if the certificates have other names, list them in `tls.subject_alt_names`")
 	}
 	k.service(service, s.value)
 	own := s.handDownAuthentication()

@@ -51,6 +51,7 @@ func (k *kong) rateLimiting(p *kongPlugin) map[string]any {
 	for _, w := range kongWindows {
 		if count := c.get(w.name).number(0); count > 0 {
 			windows = append(windows, window{count, w.seconds})
+			k.noteCalendar(c.get(w.name), w.seconds)
 		}
 	}
 	sizes, counts := c.get("window_size").items(), c.get("limit").items() // of rate-limiting-advanced
@@ -94,6 +95,13 @@ func (k *kong) rateLimiting(p *kongPlugin) map[string]any {
 	return config
 }
 
+// noteCalendar reports a window of a day or more. Kong's begin with the calendar, which callers notice at that length.
+func (k *kong) noteCalendar(window *value, seconds float64) {
+	if seconds >= 86400 {
+		k.left(window, "becomes a window of "+formatKongNumber(seconds)+" seconds that begins with the first request, while Kong follows the UTC calendar", "")
+	}
+}
+
 func (p *kongPlugin) countsByService() bool {
 	return cmp.Or(p.config.get("limit_by"), p.config.get("identifier")).text() == "service"
 }
@@ -112,7 +120,7 @@ func (k *kong) limitPolicy(c *value, config map[string]any) {
 			config["policy"] = wire.PolicyGroup
 			break
 		}
-		redisSettings(c, config)
+		k.redisSettings(c, config)
 	default:
 		k.left(policy, "becomes local: each data plane counts separately", "")
 		return
@@ -161,7 +169,7 @@ func redisNodes(c *value, kind string, visit func(host string, port float64)) {
 	}
 }
 
-func redisSettings(c *value, config map[string]any) {
+func (k *kong) redisSettings(c *value, config map[string]any) {
 	for _, name := range []string{"username", "password"} {
 		if text := redisField(c, name).text(); text != "" {
 			config["redis_"+name] = text
@@ -176,7 +184,7 @@ func redisSettings(c *value, config map[string]any) {
 		}
 	}
 	if redisField(c, "ssl").is(false) {
-		config["redis_ssl"], config["redis_ssl_verify"] = true, redisField(c, "ssl_verify").is(false)
+		config["redis_ssl"], config["redis_ssl_verify"] = true, k.safeguard(redisField(c, "ssl_verify"))
 	}
 	// Windows of rate-limiting-advanced slide by default.
 	if c.has("window_size") && c.get("window_type").text() != "fixed" {

@@ -20,8 +20,8 @@ func (k *kong) logger(p *kongPlugin) (string, map[string]any) {
 	milliseconds := c.get("timeout").number(10000)
 	// Kong sends each entry for itself, not in an array, unless a queue says otherwise.
 	config := map[string]any{"batch_max_size": 1.0, "timeout": math.Ceil(milliseconds / 1000)}
-	if c.get("ssl_verify").is(false) {
-		config["ssl_verify"] = true
+	if verify := k.safeguard(c.get("ssl_verify")); strings.HasPrefix(c.peek("http_endpoint").text(), "https:") || (p.name == "tcp-log" && c.get("tls").is(false)) {
+		config["ssl_verify"] = verify
 	}
 	switch p.name {
 	case "file-log":
@@ -78,7 +78,7 @@ func (k *kong) kafkaLog(c *value, config map[string]any) {
 		config["required_acks"] = -1.0
 	}
 	if c.get("security", "ssl").is(false) {
-		config["tls"] = map[string]any{"verify": c.get("security", "ssl_verify").is(false)}
+		config["tls"] = map[string]any{"verify": k.safeguard(c.get("security", "ssl_verify"))}
 	}
 }
 

@@ -42,6 +42,19 @@ func (p *kongPlugin) shieldsUpstream() bool {
 	return p.replacesPath() || strings.TrimSuffix(p.name, "-advanced") == requestTransformer && (changes("remove") || changes("rename") || changes("replace"))
 }
 
+// withholds reports whether the plugin shields the upstream, or removes or replaces any part of a request or response. Without it
+// somebody would get what Kong withheld.
+func (p *kongPlugin) withholds() bool {
+	has := func(action string) bool { return p.config.peek(action) != nil && !p.config.peek(action).empty() }
+	switch strings.TrimSuffix(p.name, "-advanced") {
+	case "jq":
+		return true
+	case requestTransformer, "response-transformer":
+		return p.shieldsUpstream() || slices.ContainsFunc([]string{"remove", "replace", "allow", "transform"}, has)
+	}
+	return false
+}
+
 // kongPlugins are those of one object, by name.
 type kongPlugins map[string]*kongPlugin
 
@@ -191,14 +204,14 @@ func (k *kong) attach(p *kongPlugin, scope kongScope) {
 	switch {
 	case service != nil && scope.service == nil && scope.route == nil, route != nil && scope.route == nil, consumer != nil && scope.consumer == nil, group != nil && scope.group == nil:
 		const why = "the files do not have exactly one object that it applies to"
-		if k.left(p.value, "is skipped: "+why, "pass all files to muster convert at once"); k.roleOf(p.name) == guards || p.shieldsUpstream() {
+		if k.left(p.value, "is skipped: "+why, "pass all files to muster convert at once"); k.roleOf(p.name) == guards || p.withholds() {
 			k.whole.refuse(p.value, why)
 		}
 		p.plain()
 		return
 	case caller != nil && (scope.service != nil || scope.route != nil):
 		const why = "a plugin of a consumer or consumer group cannot be limited to a service or route"
-		if k.uses(caller.value, p.value); k.roleOf(p.name) == guards || p.shieldsUpstream() {
+		if k.uses(caller.value, p.value); k.roleOf(p.name) == guards || p.withholds() {
 			caller.refuse(p.value, why)
 		}
 		if scope.route != nil {
@@ -260,7 +273,7 @@ func (k *kong) writeGlobal() {
 			}
 		case p.name == requestTransformer:
 			k.left(p.value, "is skipped: it is converted with the routes, and the files have none", "pass all files to muster convert at once")
-			if p.shieldsUpstream() {
+			if p.withholds() {
 				lost = p.value
 			}
 		default:
@@ -380,7 +393,7 @@ func (k *kong) place(to plugins, where resource.Where, owner *value, p *kongPlug
 		k.close(to, where, p.name, "the path that the upstream gets cannot be converted", p.value)
 	case p.shieldsUpstream():
 		k.close(to, where, p.name, "the upstream may trust the headers that it changes, and only request-transformer is converted", p.value)
-	case p.fault != nil && !role.keepsOut():
+	case p.fault != nil && !role.keepsOut() && !p.withholds():
 		k.left(p.fault, "the plugin "+p.name+" is skipped: "+p.reason, "")
 		if role == permits { // and so does not replace a more permissive one
 			k.add(to, where, t.name, map[string]any{"allow_origins": noOrigin}, p.value)

@@ -47,9 +47,13 @@ func (k *kong) readRoute(s *kongService, v *value) {
 		v.plain()
 		return
 	}
-	r.httpsOnly = len(protocols) > 0 && !slices.ContainsFunc(protocols, func(p string) bool { return p == "http" || p == "grpc" || p == "ws" })
+	r.httpsOnly = !slices.ContainsFunc(protocols, func(p string) bool { return p == "http" || p == "grpc" || p == "ws" })
+	var hint string
+	if len(protocols) == 0 {
+		r.httpsOnly, hint = !k.oldKong, "it has no `protocols`; for a file of Kong before 3.14, pass --old-kong-defaults"
+	}
 	if status := field("https_redirect_status_code").number(426); r.httpsOnly && status != 301 && status != 308 {
-		k.left(v, "redirects plain HTTP to HTTPS with 301 or 308, where Kong responds with "+formatKongNumber(status), "")
+		k.left(v, "redirects plain HTTP to HTTPS with 301 or 308, where Kong responds with "+formatKongNumber(status), hint)
 	}
 	r.keepsHost = field("preserve_host").is(false)
 	r.rewriting = kongRewriting{strip: field("strip_path").is(true), joined: field("path_handling").text() == "v1"}

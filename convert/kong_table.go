@@ -153,12 +153,14 @@ func kongTable() map[string]*kongRow {
 		requestTransformer: {"proxy-rewrite", serves, []kongFields{
 			carry("remove.headers rename.headers replace.headers add.headers append.headers", "`headers`, `host`; templates may refer to headers; any other value for `Authorization` closes the route"),
 			carry("http_method replace.uri", "`method`, `uri`; a template in the URI closes the route"),
-			report(transformerParts("querystring body"), "only headers can be changed"),
+			{closing, transformerParts("remove replace", "querystring body"), nil, "only headers can be removed or replaced"},
+			report(transformerParts("rename add append", "querystring body"), "only headers can be changed"),
 		}},
 		"response-transformer": {"response-rewrite", serves, []kongFields{
 			carry("remove.headers replace.headers add.headers append.headers", "`headers`"),
 			carry("rename.headers", "removes the header, with a note"),
-			report(transformerParts("json json_types"), "only headers can be changed"),
+			{closing, transformerParts("remove replace", "json"), nil, "only headers can be removed or replaced"},
+			report(transformerParts("rename add append", "json")+" "+transformerParts("remove rename replace add append", "json_types"), "only headers can be changed"),
 		}},
 		"syslog": {"syslog", serves, []kongFields{
 			report("log_level successful_severity client_errors_severity server_errors_severity", "all entries have the severity info", "info"),
@@ -175,10 +177,10 @@ func kongTable() map[string]*kongRow {
 	}
 }
 
-// transformerParts names parts of messages under all actions of a transformer.
-func transformerParts(parts string) string {
+// transformerParts names parts of messages under actions of a transformer. Both lists have spaces between their items.
+func transformerParts(actions, parts string) string {
 	var names []string
-	for _, action := range []string{"remove", "rename", "replace", "add", "append"} {
+	for _, action := range strings.Fields(actions) {
 		for _, part := range strings.Fields(parts) {
 			names = append(names, action+"."+part)
 		}
@@ -187,7 +189,7 @@ func transformerParts(parts string) string {
 }
 
 // kongNonGuards are the plugins without a translation that neither restrict access nor respond in place
-// of the upstream. Any other, such as a custom one, counts as a guard.
+// of the upstream. Any other, such as a custom one, counts as a guard. Some still close routes: see [kongPlugin.withholds].
 var kongNonGuards = strings.Fields(`acme ai-prompt-decorator ai-prompt-template ai-request-transformer ai-response-transformer
 	ai-semantic-cache app-dynamics canary datadog exit-transformer forward-proxy graphql-proxy-cache-advanced grpc-gateway grpc-web
 	jq loggly proxy-cache proxy-cache-advanced request-transformer-advanced response-transformer-advanced

@@ -31,7 +31,7 @@ func convertDocument(t testing.TB, document any) *convert.Result {
 
 func convertText(t testing.TB, data []byte) *convert.Result {
 	t.Helper()
-	result, err := convert.Files([]convert.File{{Name: "in", Data: data}}, convert.Options{Plugins: lacking{}})
+	result, err := convert.Files([]convert.File{{Name: "in", Data: data}}, convert.Options{Plugins: lacking{}, OldKong: true})
 	if err != nil {
 		t.Fatal(err)
 	}

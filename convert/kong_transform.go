@@ -189,6 +189,9 @@ func (k *kong) transformHeaders(c *value, list headerChangeList, response bool) 
 			case !ok && !response && action != "append":
 				k.left(pair, "removes the header instead, since the upstream may trust it: its value is not supported", kongTemplateHint)
 				list.remove(name)
+			case !ok && action == "replace":
+				k.left(pair, "removes the header instead, since Kong withheld its value: the new one is not supported", kongTemplateHint)
+				list.remove(name)
 			case !ok:
 				k.left(pair, "is skipped: its value is not supported", kongTemplateHint)
 			case action == "replace":

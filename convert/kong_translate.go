@@ -44,7 +44,9 @@ func (k *kong) translate(p *kongPlugin) (string, map[string]any) {
 	case "acl":
 		return "consumer-restriction", k.acl(p)
 	case "basic-auth":
-		return "basic-auth", k.authConfig(c, map[string]any{"realm": cmp.Or(c.get("realm").text(), "service")})
+		return "basic-auth", k.authConfig(c, map[string]any{
+			"realm": cmp.Or(c.get("realm").text(), "service"), "hide_credentials": k.safeguard(c.get("hide_credentials")),
+		})
 	case "bot-detection":
 		p.translated.lacks = "Kong's built-in list of bots is not available; ua-restriction denies the patterns that you give it"
 		if denied := c.get("deny").texts(); len(denied) > 0 {
@@ -149,7 +151,7 @@ func (k *kong) keyAuth(p *kongPlugin) map[string]any {
 			p.refuse(realm, "the consumers of Konnect's identity realms are not in the files")
 		}
 	}
-	config, name := map[string]any{}, k.firstName(c.get("key_names"), "apikey")
+	config, name := map[string]any{"hide_credentials": k.safeguard(c.get("hide_credentials"))}, k.firstName(c.get("key_names"), "apikey")
 	for _, place := range []string{"header", "query"} {
 		if !c.get("key_in_" + place).is(true) {
 			config[place] = unused

@@ -80,8 +80,8 @@ func (k *kong) upstream(s *kongService) {
 	if t := (&musterv1.Timeout{Connect: seconds("connect_timeout"), Send: seconds("write_timeout"), Read: seconds("read_timeout")}); t.Connect != 60 || t.Send != 60 || t.Read != 60 {
 		up.Timeout = t
 	}
-	if field("tls_verify").is(false) {
-		up.Tls = &musterv1.UpstreamTls{Verify: proto.Bool(true)}
+	if verify := k.safeguard(field("tls_verify")); isTLS(scheme) {
+		up.Tls = &musterv1.UpstreamTls{Verify: &verify}
 	}
 	if reference := s.get("client_certificate"); reference != nil {
 		if up.Tls == nil {

@@ -232,6 +232,9 @@ func (k *kubernetes) read(documents []*value) {
 	for _, s := range k.services {
 		k.write(s)
 	}
+	if k.live == nil {
+		k.settleVerification()
+	}
 	for _, m := range skipped {
 		if !m.applied {
 			k.left(m.value, notConverted(m.kind), "")

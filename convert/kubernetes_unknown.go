@@ -146,7 +146,7 @@ func (k *kubernetes) other(m *manifest) bool {
 	if len(k.problems) > notes { // of ingress-nginx itself
 		k.global = append(k.global, m.value)
 	}
-	if (m.kind == "KongClusterPlugin" || m.kind == "KongPlugin") && labels.get("global").text() == "true" {
+	if (m.kind == "KongClusterPlugin" || m.kind == "KongPlugin") && labels.get("global").text() == "true" && (k.live == nil || mayRestrict(m)) {
 		k.policies[[2]string{}] = append(k.policies[[2]string{}], m)
 	}
 	ofKubernetes := !strings.Contains(m.group, ".") || (strings.HasSuffix(m.group, ".k8s.io") && m.group != gatewayAPI)
@@ -159,6 +159,13 @@ func (k *kubernetes) other(m *manifest) bool {
 		}
 	}
 	return true
+}
+
+// mayRestrict reports whether a KongClusterPlugin may keep callers out, or keep data from them or from the upstream.
+func mayRestrict(m *manifest) bool {
+	p := &kongPlugin{kongObject: kongObject{name: m.get("plugin").text()}, config: m.get("config")}
+	role := (&kong{table: kongTable()}).roleOf(p.name)
+	return !m.get("disabled").is(false) && (role.keepsOut() || p.withholds() || m.has("configFrom") || m.has("configPatches"))
 }
 
 // policiesFor returns the objects that may restrict access to one of a kind and name; one that selects by labels
@@ -202,6 +209,11 @@ var nginxAccessSettings = []string{
 
 // nginxSnippets are the keys of that ConfigMap whose directives apply to all Ingresses.
 var nginxSnippets = []string{"http-snippet", "server-snippet", "location-snippet"}
+
+// IsNginxGuard reports whether a key of ingress-nginx's ConfigMap may restrict access.
+func IsNginxGuard(key string) bool {
+	return slices.Contains(nginxAccessSettings, key) || slices.Contains(nginxSnippets, key)
+}
 
 // replaces reports whether an Ingress has an annotation that ingress-nginx uses instead of a global setting.
 func (i ingress) replaces(setting string) bool {

@@ -35,7 +35,7 @@ func TestOutcomes_NothingThatWasSkippedCountsAsExact(t *testing.T) {
 		{"nothing of Kong", kong + "}", "exact"},
 		{"a global plugin of Kong", kong + "plugins: [{name: datadog}]}", "changed"},
 	} {
-		result, err := convert.Files([]convert.File{{Name: "all.yaml", Data: []byte(c.text)}}, convert.Options{Plugins: lacking{"gzip", "key-auth"}})
+		result, err := convert.Files([]convert.File{{Name: "all.yaml", Data: []byte(c.text)}}, convert.Options{Plugins: lacking{"gzip", "key-auth"}, OldKong: true})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -53,6 +53,8 @@ type group struct {
 	// waiting are the namespaces whose changes do not fit into the group, and why says so.
 	waiting []string
 	why     string
+	// unaccepted is the group as last read if it needs acceptUpgrade, else nil.
+	unaccepted *musterv1.Group
 }
 
 // write makes the group what the plan says. Unless the group was just listed, only the keys may differ.
@@ -134,6 +136,10 @@ func (g *group) read(ctx context.Context) error {
 	meta := got.GetGroup()
 	if err := g.claim(ctx, meta); err != nil {
 		return err
+	}
+	g.unaccepted = nil
+	if needsAcceptance(meta) {
+		g.unaccepted = meta
 	}
 	if known != nil && meta.GetEpoch() == g.epoch && meta.GetRevision() == g.revision {
 		g.digests = known

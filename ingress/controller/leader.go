@@ -61,13 +61,16 @@ func (c *Controller) lead(ctx context.Context, election *lease) {
 	tasks.Go(func() { c.roll(ctx) })
 	tick := time.NewTicker(checkPeriod)
 	defer tick.Stop()
-	failures := changedErrors{log: c.cfg.Logger}
+	failures, upgrades := changedErrors{log: c.cfg.Logger}, changedErrors{log: c.cfg.Logger}
 	for check := true; ctx.Err() == nil; {
 		err := l.round(ctx, check)
 		failures.note(ctx, "cannot write the group", cmp.Or(err, l.group.behind()))
 		if err != nil {
 			sleep.For(ctx, checkPeriod/2)
 			continue
+		}
+		if l.group.unaccepted != nil {
+			upgrades.note(ctx, "cannot accept the upgrade", l.group.acceptUpgrade(ctx))
 		}
 		select {
 		case <-ctx.Done():

@@ -15,6 +15,7 @@ import (
 	"k8s.io/utils/ptr"
 	gatewayv1 "sigs.k8s.io/gateway-api/apis/v1"
 
+	"github.com/musterhq/muster/convert"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
@@ -103,6 +104,7 @@ func upstreamResource(u *musterv1.Upstream) *musterv1.Resource {
 // upstream adds an upstream with the endpoints of backends and returns its id. All routes with the
 // same backends and settings share it, so a changed endpoint changes one object.
 func (t *translator) upstream(owner Key, settings *musterv1.Upstream, backends ...backend) string {
+	convert.SettleVerification(settings, arePods(backends))
 	encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(settings) // what cannot be encoded is not sent
 	var first backend
 	if len(backends) > 0 {
@@ -111,6 +113,11 @@ func (t *translator) upstream(owner Key, settings *musterv1.Upstream, backends .
 	settings.Id = id(cmp.Or(first.service, owner), strconv.Itoa(int(first.port)), backends, string(encoded))
 	t.put(owner, upstreamResource(settings), backends...)
 	return settings.Id
+}
+
+// arePods reports whether none of the backends is outside the cluster.
+func arePods(backends []backend) bool {
+	return !slices.ContainsFunc(backends, func(b backend) bool { return b.external != "" && !convert.InCluster(b.external) })
 }
 
 // Refresh gives the items that lead to a Service its endpoints of now, and returns their keys.

@@ -20,7 +20,7 @@ func trimConfigMap(fields object) (omitted string) {
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
 		value, _ := entries[name].(string)
 		switch size := len(name) + len(value); {
-		case name == caKey || name == "ca.crl" || name == convert.PluginsKey:
+		case name == caKey || name == "ca.crl" || name == convert.PluginsKey || convert.IsNginxGuard(name):
 		case size <= room && !strings.ContainsAny(value, "\r\n"):
 			room -= size
 		default:

@@ -62,6 +62,7 @@ func (t *translator) convert(u *unit) {
 	converter.Omitted = func(configMap string) string { return t.omittedEntry(u.Namespace, configMap) }
 	converter.DefaultCertificate = placeholderCertificate()
 	if u.Kind == "Ingress" {
+		converter.Inherited = t.inherited(u.class)
 		converter.Policies = func(kind, targetKind, name string) []string {
 			t.usePolicies(kind, Key{targetKind, u.Namespace, name}, u.class.Key())
 			return t.policiesOf(kind, Key{targetKind, u.Namespace, name})
@@ -78,7 +79,7 @@ func (t *translator) convert(u *unit) {
 	for _, p := range result.Problems {
 		if text := textsOf(resource.Problems{p})[0]; p.File == own {
 			u.warnings = append(u.warnings, text)
-		} else if strings.HasPrefix(p.File, "ApisixUpstream/") { // which has no status of its own
+		} else if strings.HasPrefix(p.File, "ApisixUpstream/") || closesFrom(converter.Inherited, p) { // which have no status of their own
 			u.warnings = append(u.warnings, p.File+": "+text)
 		}
 	}

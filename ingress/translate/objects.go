@@ -71,6 +71,7 @@ func Kinds() []Kind {
 		{proxyKind, apisixGroup, "gatewayproxies", v1alpha1, nil, true},
 		{backendPolicy, apisixGroup, "backendtrafficpolicies", v1alpha1, of[apisixPolicy], true},
 		{routePolicy, apisixGroup, "httproutepolicies", v1alpha1, of[apisixPolicy], true},
+		{kongClusterPlugin, "configuration.konghq.com", "kongclusterplugins", v1, nil, true},
 	}
 }
 

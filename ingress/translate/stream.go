@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"github.com/musterhq/muster/convert"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -18,6 +19,7 @@ var ownPorts = []int32{9080, 9443, envoyAdminPort, 9902}
 // streamRule gives the stream route of an ApisixRoute endpoints, and states that it wants its port.
 func (t *translator) streamRule(u *unit, r *musterv1.StreamRoute, known map[string]backend) {
 	backends := backendsOf(r.Upstream, known)
+	convert.SettleVerification(r.Upstream, arePods(backends))
 	r.Id, r.Sni, r.Upstream.Nodes = id(u.Key(), "stream", r.Id), strings.ToLower(r.Sni), nil
 	t.state(portTopic(r), portUse{u.Namespace, r.Sni, r.Id})
 	t.put(u.Key(), &musterv1.Resource{Kind: &musterv1.Resource_StreamRoute{StreamRoute: r}}, backends...)

@@ -257,7 +257,7 @@ func reserved(request any, group *musterv1.Group) string {
 	}
 	name, history := cmp.Or(r.GetGroup().GetName(), group.GetId()), cmp.Or(r.GetGroup().GetHistoryLimit(), state.DefaultHistoryLimit)
 	switch {
-	case replaced("name") && name != group.GetName(), replaced("labels") && !maps.Equal(r.GetGroup().GetLabels(), group.GetLabels()):
+	case replaced("name") && name != group.GetName(), replaced("labels") && !maps.Equal(r.GetGroup().GetLabels(), group.GetLabels()) && !acceptsOwnUpgrade(r.GetGroup(), group):
 		return "changing the name or labels of a group requires role editor for all groups, because they are used to select the group"
 	case replaced("history_limit") && history > group.GetHistoryLimit() && group.GetQuota() != nil:
 		return "raising the history limit of a group with a quota requires role editor for all groups, because history uses storage"

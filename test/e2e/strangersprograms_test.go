@@ -27,10 +27,12 @@ type programClient struct {
 	args string
 	// file is the content of $DIR/file.
 	file string
-	// command is run against the program until it connects, with input as its standard input. && separates several.
+	// command is run against the program until it succeeds, with input as its standard input. && separates several.
 	command, input string
 	// system says that the program's CAs are the system's, which SSL_CERT_FILE replaces.
 	system bool
+	// request says that the client needs a request to the gateway.
+	request bool
 }
 
 func programClients(t *testing.T) map[string]programClient {
@@ -85,7 +87,7 @@ func programClients(t *testing.T) map[string]programClient {
 			command: "apply - --rollout site=1:1s;quiet=proceed,errors=off,denied=off,webhook=$URL", input: route + "}]",
 		},
 		"lua": {
-			args: "dev", system: true, command: "apply -",
+			args: "dev", system: true, request: true, command: "apply -",
 			input: route + `plugins: {serverless-pre-function: {functions: ['return function() require("resty.http").new():request_uri("$URL") end']}}}]`,
 		},
 	}
@@ -151,21 +153,19 @@ func (c programClient) start(t *testing.T, dir string, expand func(string) strin
 	})
 	gateway := &plane{}
 	gateway.gate.HTTP = loopback(httpPort + offset)
+	commands := strings.Split(c.command, " && ")
 	return func() {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		for line := range strings.SplitSeq(c.command, " && ") {
-			if line == "" {
-				return
-			}
-			command := exec.CommandContext(ctx, muster, append(strings.Fields(expand(line)), "--addr", "http://"+admin)...)
+		for ; c.command != "" && len(commands) > 0; commands = commands[1:] {
+			command := exec.CommandContext(ctx, muster, append(strings.Fields(expand(commands[0])), "--addr", "http://"+admin)...)
 			command.Env, command.Stdin = env, strings.NewReader(expand(c.input))
 			var err error
 			if output, err = command.CombinedOutput(); err != nil { // many fail, since the peer speaks no protocol
 				return
 			}
 		}
-		if args[0] == "dev" {
+		if c.request {
 			_, _, _ = gateway.get(ctx, "a.test/a")
 		}
 	}

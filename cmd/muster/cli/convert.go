@@ -20,7 +20,7 @@ import (
 func convertCommand(a *cmdline.App) *cobra.Command {
 	var files fileFlags
 	var from, output, reportFile string
-	var strict bool
+	var strict, overwrite, oldKong bool
 	cmd := &cobra.Command{
 		Use:   "convert FILE|DIR|- ...",
 		Short: "Convert Kong, Kubernetes or OpenAPI files to muster's format",
@@ -42,6 +42,8 @@ and closed. With --strict, any note makes the exit code 2; the output is still w
 	cmd.Flags().StringVar(&output, "output-file", "", "file to write, in YAML (default: standard output)")
 	cmd.Flags().StringVar(&reportFile, "report", "", "file to write the outcome of each object to, as JSON")
 	cmd.Flags().BoolVar(&strict, "strict", false, "exit with 2 unless everything is converted exactly")
+	cmd.Flags().BoolVar(&overwrite, "overwrite", false, "replace an existing output file or report")
+	cmd.Flags().BoolVar(&oldKong, "old-kong-defaults", false, "read omitted fields as Kong before 3.14: plain HTTP, credentials passed on, no certificate checks")
 	_ = cmd.MarkFlagFilename("report", "json")
 	_ = cmd.MarkFlagFilename("output-file", "yaml", "yml")
 	_ = cmd.RegisterFlagCompletionFunc("from", cobra.FixedCompletions(convert.Formats(), cobra.ShellCompDirectiveNoFileComp))
@@ -50,7 +52,12 @@ and closed. With --strict, any note makes the exit code 2; the output is still w
 		if err != nil {
 			return err
 		}
-		options := convert.Options{From: from, Plugins: plugin.Set()}
+		if !overwrite {
+			if err := refuseExisting(a.Env, output, reportFile); err != nil {
+				return err
+			}
+		}
+		options := convert.Options{From: from, Plugins: plugin.Set(), OldKong: oldKong}
 		if files.useEnv {
 			options.Env = a.Env.LookupEnv
 		}
@@ -85,6 +92,16 @@ and closed. With --strict, any note makes the exit code 2; the output is still w
 		return nil
 	}
 	return cmd
+}
+
+// refuseExisting returns an error if one of the names is that of a file with content, which may be an input or have been edited.
+func refuseExisting(env cmdline.Env, names ...string) error {
+	for _, name := range names {
+		if info, err := os.Stat(env.Path(name)); name != "-" && err == nil && info.Mode().IsRegular() && info.Size() > 0 {
+			return &cmdline.Failure{Err: fmt.Errorf("%s exists", name), Code: cmdline.ExitConflict, Try: "another name, or --overwrite"}
+		}
+	}
+	return nil
 }
 
 func writeConverted(a *cmdline.App, output string, data []byte, resources int) error {

@@ -16,10 +16,10 @@ var (
 	serviceName    = regexp.MustCompile(`[a-z0-9.-]+\.svc\.cluster\.local`)
 )
 
-// converted returns what muster convert writes for a configuration.
+// converted returns what muster convert writes for a configuration. The cases for Kong expect what Kong 3.9 does.
 func converted(config string) (string, error) {
 	var out, notes strings.Builder
-	code := cli.Run(context.Background(), []string{"convert", "-"}, cli.Env{
+	code := cli.Run(context.Background(), []string{"convert", "-", "--old-kong-defaults"}, cli.Env{
 		Stdin: strings.NewReader(config), Stdout: &out, Stderr: &notes, Now: time.Now,
 		LookupEnv: func(string) (string, bool) { return "", false },
 	})

@@ -169,7 +169,7 @@ services:
     routes: [{name: data, paths: [/data/]}]
     plugins: [{name: request-transformer, config: {add: {headers: ["Authorization: $(headers.authorization or headers.apikey)"]}}}]
 YAML`)
-	s.must("muster convert kong.yaml --output-file muster.yaml 2> notes && muster apply --wait muster.yaml")
+	s.must("muster convert kong.yaml --old-kong-defaults --output-file muster.yaml --overwrite 2> notes && muster apply --wait muster.yaml")
 	ports := dataPlanes(s)
 	checkExchanges(s, ports, []exchange{{path: "/data/rows", args: "-H 'apikey: k'", status: 503}})
 
