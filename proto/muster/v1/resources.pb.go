@@ -3973,6 +3973,7 @@ type Settings struct {
 	// The addresses and CIDR ranges of the load balancers that may connect when `proxy_protocol` is on.
 	// Other peers' connections are closed. `0.0.0.0/0` and `::/0` mean everybody.
 	//
+	// Default: the addresses of `trusted_proxies`
 	// Example: [10.0.0.0/24]
 	ProxyProtocolAddresses []string `protobuf:"bytes,7,rep,name=proxy_protocol_addresses,json=proxyProtocolAddresses,proto3" json:"proxy_protocol_addresses,omitempty"`
 	// Access log settings. Changing them drains connections, as does any change of the settings.
