@@ -84,7 +84,7 @@ func programClients(t *testing.T) map[string]programClient {
 		},
 		"rollout's webhook": {
 			args: "dev --rollout-webhook-hosts $PEER --gateways 2", system: true,
-			command: "apply - --rollout site=1:1s;quiet=proceed,errors=off,denied=off,webhook=$URL", input: route + "}]",
+			command: "apply - --rollout site=1:1s;quiet=proceed,errors=off,denied=off,webhook=$URL", input: "routes: [{id: a, uri: /a, service_id: echo}]",
 		},
 		"lua": {
 			args: "dev", system: true, request: true, command: "apply -",
