@@ -83,7 +83,8 @@ func TestSecrets_NoneLeaves(t *testing.T) {
 		s.check(p.process.Stop())
 		log, err := os.ReadFile(p.log)
 		s.check(err)
-		if s.texts["log of "+p.name] = string(log); !strings.Contains(string(log), paths[0][:strings.LastIndex(paths[0], "/")]) {
+		s.texts["log of "+p.name] = string(log)
+		if !strings.Contains(string(log), paths[0][:strings.LastIndex(paths[0], "/")]) {
 			t.Errorf("the log of %s lacks the access log:\n%s", p.name, log[max(0, len(log)-3000):])
 		}
 	}
@@ -99,7 +100,8 @@ func TestSecrets_NoneLeaves(t *testing.T) {
 				places = append(places, place)
 			}
 		}
-		if slices.Sort(places); len(places) > 0 {
+		slices.Sort(places)
+		if len(places) > 0 {
 			t.Errorf("%s is in: %s", what, strings.Join(places, "; "))
 		}
 	}
