@@ -196,14 +196,12 @@ func (s *Service) awaitEmpty(ctx context.Context, group string, empty fleet.Vers
 	var late []string
 	if len(s.cfg.Fleet.List(group, fleet.ListOptions{})) > 0 {
 		err := s.cfg.Fleet.Wait(ctx, group, fleet.WaitSpec{Version: empty, Percent: 100}, func(*musterv1.WaitResponse) error { return nil })
-		notReached, timedOut := errors.AsType[*fleet.NotReachedError](err)
+		_, timedOut := errors.AsType[*fleet.NotReachedError](err)
 		if err != nil && !timedOut {
 			return err
 		}
 		if timedOut {
-			for _, dp := range notReached.Last.GetMissing() {
-				late = append(late, "data plane "+dp.GetId())
-			}
+			late = s.lateDataPlanes(group, empty)
 		}
 	}
 	for len(s.lateRelays(group, empty)) > 0 && sleep.For(ctx, relayInterval) {
@@ -220,6 +218,18 @@ func (s *Service) awaitEmpty(ctx context.Context, group string, empty fleet.Vers
 		remedy = "the revision is withheld: " + why
 	}
 	return fmt.Errorf("%w: group %q is empty but not deleted, because %s did not acknowledge that in time; %s", raftstore.ErrRefused, group, some(late), remedy)
+}
+
+// lateDataPlanes names the connected data planes that still serve objects. A wait also expects those of a server that has just
+// restarted, but if they stay away they are offline like any other.
+func (s *Service) lateDataPlanes(group string, empty fleet.Version) (late []string) {
+	for _, dp := range s.cfg.Fleet.List(group, fleet.ListOptions{}) {
+		behind := (fleet.Version{Epoch: dp.GetEpoch(), Revision: dp.GetRevision()}).Less(empty) || len(dp.GetRefusals()) > 0
+		if behind && dp.GetState() != musterv1.DataPlaneState_DATA_PLANE_STATE_OFFLINE {
+			late = append(late, "data plane "+dp.GetId())
+		}
+	}
+	return late
 }
 
 // lateRelays names the connected relays and agents that still serve objects.

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -144,7 +145,8 @@ func clusters(s *snapshot.Snapshot) string {
 }
 
 func createGroup(id string, limit uint32) *musterv1.Command {
-	return &musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: id, HistoryLimit: limit, Level: state.GroupLevel}}}
+	g := &musterv1.Group{Id: id, HistoryLimit: limit, Level: state.GroupLevel, UpgradedTo: uint32(release.Current)}
+	return &musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: g}}
 }
 
 func deleteGroup(id string) *musterv1.Command {

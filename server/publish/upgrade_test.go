@@ -18,6 +18,7 @@ import (
 
 func createOld(id string) *musterv1.Command {
 	cmd := createGroup(id, 0)
+	cmd.GetCreateGroup().UpgradedTo = 0
 	cmd.GetCreateGroup().Level = 6
 	return cmd
 }

@@ -174,7 +174,9 @@ func TestSetup_KeepsManualProxySettings(t *testing.T) {
 	n.release.Gate = "" // creates the group, and opens no gate
 	n.run()
 	_, err := musterv1.NewAdminServiceClient(n.conn).Commit(n.admin, &musterv1.CommitRequest{Group: "edge", Changes: []*musterv1.Change{{
-		Action: &musterv1.Change_Put{Put: &musterv1.Resource{Kind: &musterv1.Resource_Settings{Settings: &musterv1.Settings{ProxyProtocol: new(true)}}}},
+		Action: &musterv1.Change_Put{Put: &musterv1.Resource{Kind: &musterv1.Resource_Settings{Settings: &musterv1.Settings{
+			ProxyProtocol: new(true), ProxyProtocolAddresses: []string{"10.0.0.0/8"},
+		}}}},
 	}}})
 	n.check(err)
 

@@ -206,6 +206,9 @@ func TestFallbackStore_StartsASite(t *testing.T) {
 		keep(t, s3.URL, dir, *keepBucket)
 	}
 	// A revision that the gateway does not take whole is no home for gateways.
+	if code, _, stderr := run(t, dir, vars, "group", "quota", "default", "--deny-xds-resources=false"); code != 0 {
+		t.Fatalf("quota: %d\n%s", code, stderr)
+	}
 	if code, _, stderr := run(t, dir, vars, "apply", "-f", "refused.yaml"); code != 0 {
 		t.Fatalf("apply: %d\n%s", code, stderr)
 	}
