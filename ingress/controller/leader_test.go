@@ -438,7 +438,7 @@ func TestLeader_WritesOnlyTheSettingsThatItIsGiven(t *testing.T) {
 }
 
 func TestLeader_KeepsEscapedSlashes(t *testing.T) {
-	r := newRig(t, Config{KeepEscapedSlashes: new(true), ProxyProtocol: new(true)})
+	r := newRig(t, Config{KeepEscapedSlashes: new(true), ProxyProtocol: new(true), TrustedProxies: &musterv1.TrustedProxies{Addresses: []string{"10.0.0.0/8"}}})
 	r.check(r.round(t.Context(), true))
 	if s := r.server.resources[resource.SettingsKey()].GetSettings(); !s.GetKeepEscapedSlashes() || !s.GetProxyProtocol() {
 		t.Errorf("the settings are %v", s)
@@ -450,7 +450,7 @@ func TestLeader_KeepsEscapedSlashes(t *testing.T) {
 }
 
 func TestLeader_RefusedEscapedSlashesHoldUpNoOtherSetting(t *testing.T) {
-	r := newRig(t, Config{KeepEscapedSlashes: new(true), ProxyProtocol: new(true)})
+	r := newRig(t, Config{KeepEscapedSlashes: new(true), ProxyProtocol: new(true), TrustedProxies: &musterv1.TrustedProxies{Addresses: []string{"10.0.0.0/8"}}})
 	var log strings.Builder
 	r.group.log = slog.New(slog.NewTextHandler(&log, nil))
 	r.server.refuses = func(put *musterv1.Resource) string {
