@@ -42,6 +42,16 @@ func (s *Session) switchesHosts(t *typeState) bool {
 	return t.typeURL == wire.VirtualHostType && s.client.Delta && s.takesSteps()
 }
 
+// outdatedIn returns the resources of a set in whose place the client keeps an earlier version.
+func (t *typeState) outdatedIn(set *snapshot.Set) (names []string) {
+	for name, f := range t.quarantine {
+		if f.lastGood.exists() && hasName(set, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // closeCoveredHosts holds back the removal of each virtual host whose requests could reach one of the outdated ones. It returns the
 // other removals, and the responses that close those hosts, which become leftovers. had are the leftovers so far.
 func (s *Session) closeCoveredHosts(t *typeState, removed []string, had map[string]leftover, outdated []string) (rest []string, _ []response) {

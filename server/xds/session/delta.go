@@ -1,7 +1,6 @@
 package session
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -142,7 +141,7 @@ func (s *Session) composeDelta(now time.Time, t *typeState, set *snapshot.Set, t
 			}
 		}
 		t.acked.leftovers = nil
-		c.removed, closed = s.closeCoveredHosts(t, c.removed, had, slices.Collect(maps.Keys(t.quarantine)))
+		c.removed, closed = s.closeCoveredHosts(t, c.removed, had, t.outdatedIn(set))
 	}
 	s.retryRefused(now, t, set, &c)
 	if shareable && len(c.alone) == 0 && c.len() == changes && (removesLast || len(t.acked.leftovers) == 0) && (changes > 0 || replyDue) {

@@ -210,3 +210,13 @@ func TestSteps_TheWaitForClustersOpensNothing(t *testing.T) {
 		t.Error("the revision has not arrived")
 	}
 }
+
+func TestSteps_ARefusedHostCanBeRemoved(t *testing.T) {
+	e := newSteppingEnvoy(t, shop(""))
+	e.refuses = shopHost
+	e.publish(shop(annAlone))
+	e.publish("routes: []")
+	if e.has[wire.VirtualHostType][shopHost] != nil || e.synced != e.snap.Version() {
+		t.Errorf("it has the host, or is synced only at %v", e.synced)
+	}
+}
