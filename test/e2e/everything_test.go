@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/catalog"
 	plugins "github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/test/e2e/behaviour"
 	"github.com/musterhq/muster/test/e2e/load"
@@ -19,8 +20,9 @@ import (
 
 var rounds = flag.Int("rounds", 20, "how often TestEverything changes everything")
 
-// TestEverything_ChangesUnderLoad sends requests through every plugin while each revision changes
-// all plugins, consumers, certificates and stream routes. No request fails.
+// TestEverything_ChangesUnderLoad sends requests through every plugin while each round changes all plugins, consumers, certificates
+// and stream routes. No request fails. Envoy closes routes if several things that decide admission change at once, so consumers get a
+// revision of their own, and so does one external guard in each round.
 func TestEverything_ChangesUnderLoad(t *testing.T) {
 	const group = "agent-everything"
 	must := func(err error) {
@@ -44,17 +46,29 @@ func TestEverything_ChangesUnderLoad(t *testing.T) {
 	s := newSiteHere(t)
 	s.addCertificates(t, *certificates)
 	s.group(t, group)
-	apply := func(round int) uint64 {
-		leaf, err := authority.Fresh("all.test")
-		must(err)
-		revision, err := s.sync(t.Context(), group, expand(strings.NewReplacer(
-			"ROUND", strconv.Itoa(round+1), "FLIP", strconv.FormatBool(round%2 == 1), "NODE", []string{"$a", "$b"}[round%2],
-			"CERT", strconv.Quote(leaf.CertPEM), "PRIVATE", strconv.Quote(leaf.KeyPEM),
-		).Replace(string(template))))
+	parts, external := partsOfEverything(string(template))
+	changes := map[string]int{} // by part
+	leaf, err := authority.Fresh("all.test")
+	must(err)
+	apply := func(changed string) uint64 {
+		changes[changed]++
+		if changed == "" {
+			leaf, err = authority.Fresh("all.test")
+			must(err)
+		}
+		var file strings.Builder
+		for _, line := range parts {
+			round := changes[line.part]
+			file.WriteString(strings.NewReplacer(
+				"ROUND", strconv.Itoa(round+1), "FLIP", strconv.FormatBool(round%2 == 1), "NODE", []string{"$a", "$b"}[round%2],
+				"CERT", strconv.Quote(leaf.CertPEM), "PRIVATE", strconv.Quote(leaf.KeyPEM),
+			).Replace(line.text))
+		}
+		revision, err := s.sync(t.Context(), group, expand(file.String()))
 		must(err)
 		return revision
 	}
-	first := apply(0)
+	first := apply("")
 	planes := s.planes(t, group)
 	must(s.wait(t.Context(), group, first, len(planes)))
 	var requests []load.Request
@@ -66,16 +80,41 @@ func TestEverything_ChangesUnderLoad(t *testing.T) {
 	running := load.Start(t.Context(), 200*time.Millisecond, requests...)
 	defer running.Stop()
 	for round := range *rounds {
-		must(s.wait(t.Context(), group, apply(round+1), len(planes)))
+		for _, part := range []string{"", "consumers", external[round%len(external)]} {
+			must(s.wait(t.Context(), group, apply(part), len(planes)))
+		}
 		for running.Report().Sent < (round+1)*len(requests) { // so that the changes do not outrun the load
 			time.Sleep(10 * time.Millisecond)
 		}
 	}
 	report := running.Stop()
-	t.Logf("%d requests through %d data planes during %d revisions; the slowest took %v", report.Sent, len(planes), *rounds, report.Slowest)
+	t.Logf("%d requests through %d data planes during %d rounds; the slowest took %v", report.Sent, len(planes), *rounds, report.Slowest)
 	if report.Failed > 0 {
 		t.Errorf("%d of %d requests failed:\n%s", report.Failed, report.Sent, strings.Join(report.Failures, "\n"))
 	}
+}
+
+// templateLine is a line of everything.yaml. Its part is "consumers", an external guard's name, or "".
+type templateLine struct{ text, part string }
+
+// partsOfEverything also returns the external guards: those whose configuration Envoy does not get with their routes.
+func partsOfEverything(template string) (lines []templateLine, external []string) {
+	section := ""
+	for text := range strings.Lines(template) {
+		if key, isKey := strings.CutSuffix(text, ":\n"); isKey && !strings.ContainsAny(key, " -") {
+			section = key
+		}
+		line := templateLine{text: text}
+		name, _, _ := strings.Cut(strings.TrimPrefix(text, "  - {name: "), ",")
+		switch inAgent := catalog.IsGuard(name) && catalog.PluginNamed(name).Agent == catalog.Always; {
+		case section == "consumers":
+			line.part = section
+		case inAgent || name == "openid-connect" || name == "csrf":
+			line.part, external = name, append(external, name)
+		}
+		lines = append(lines, line)
+	}
+	return lines, external
 }
 
 func requestsForEverything(p *plane, expand func(string) string) []load.Request {
@@ -98,6 +137,9 @@ func requestsForEverything(p *plane, expand func(string) string) []load.Request 
 			Header: http.Header{"Apikey": {"steady"}, "Authorization": authorization[name]},
 			Want:   map[string]int{"redirect": http.StatusFound, "client-cert-auth": http.StatusForbidden}[name],
 		})
+		if name == "openid-connect" && p.envoy != nil { // one change of it reaches both its route and its filter
+			requests[len(requests)-1].Or = http.StatusServiceUnavailable
+		}
 	}
 	return requests
 }

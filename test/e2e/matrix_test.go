@@ -53,6 +53,9 @@ func TestChanges_OnEveryEnvoy(t *testing.T) {
 	if _, err := m.Admin.CreateGroup(t.Context(), &musterv1.CreateGroupRequest{Group: &musterv1.Group{Id: matrixGroup}}); err != nil {
 		t.Fatal(err)
 	}
+	if _, err := m.CLI(t.Context(), "", "group", "quota", matrixGroup, "--deny-xds-resources=false"); err != nil {
+		t.Fatal(err)
+	}
 	m.commitOnly(t, m.begin()...)
 	for _, binary := range envoys {
 		m.planes = append(m.planes, m.startEnvoy(t, matrixGroup, binary))

@@ -37,6 +37,7 @@ type programClient struct {
 
 func programClients(t *testing.T) map[string]programClient {
 	t.Helper()
+	//lint:ignore SA1019 the type of key that atrest.Generate makes
 	identity, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)

@@ -191,6 +191,7 @@ func TestSnapshot_EncryptedOpensElsewhere(t *testing.T) {
 
 func TestBackupSave_UsesTheServersRecipient(t *testing.T) {
 	t.Parallel()
+	//lint:ignore SA1019 the type of key that atrest.Generate makes
 	key, err := age.GenerateX25519Identity()
 	m := newMachine(t)
 	m.must(err)
