@@ -40,7 +40,7 @@ for values in --set=image=muster "$other"; do
   cmp <(template "$values") <(template "$values") || fail "with $values, two renderings differ"
 done
 ! grep -rnE '\{\{.*\b(lookup|rand[A-Z][A-Za-z]*|uuidv4|now|gen[A-Z][A-Za-z]*|Release\.(Revision|Is[A-Za-z]*))\b' "$chart/templates" |
-  grep -vF '$workload := lookup "apps/v1"' ||
+  grep -vF 'workload := lookup "apps/v1"' ||
   fail "the templates depend on more than the values"
 
 render --set groupDefaults.dataPlane=envoy
