@@ -95,3 +95,8 @@ func (c *checker) proxyProtocol(s *musterv1.Settings) {
 	}
 	c.duplicates(path, s.GetProxyProtocolAddresses())
 }
+
+// KeepsSlashes reports whether a group's nodes get escaped and repeated slashes as they were sent. s is nil for a group without settings.
+func KeepsSlashes(s *musterv1.Settings) bool {
+	return s == nil || s.KeepEscapedSlashes == nil || s.GetKeepEscapedSlashes()
+}

@@ -24,7 +24,15 @@ const CountedHeader = PrivateHeaderPrefix + "counted"
 // limit-count in fixed windows. Envoy's filter has no field that could say so.
 const FixedWindows = "limits/fixed-windows"
 
-// RateCounterPrefix begins the first value of a limit-req's descriptors in the filters that it shares with limit-count.
+// LimitWindows names the filter and the step by which an agent counts local limit-counts in fixed windows. The step's id is that of a
+// configuration of limit-count, and begins with WindowsID. WindowsID alone stands for the limit of the request's consumer.
+// Only the Envoy of an agent calls the step; embedded gateways count the descriptors.
+const LimitWindows, WindowsID = "limit-windows", "windows/"
+
+// WindowedHeader is set by the step LimitWindows. Envoy's token buckets for limit-count pass such requests over.
+const WindowedHeader = PrivateHeaderPrefix + "windowed"
+
+// RateCounterPrefix begins the first value of the descriptors of limit-req and other token buckets in the filters of limit-count.
 const RateCounterPrefix = "limit-req/"
 
 // IsLimitCount reports whether a descriptor is one of limit-count, by its filter's stat_prefix and its first value.

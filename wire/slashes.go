@@ -10,10 +10,13 @@ const (
 	SlashesScript = "-- muster/slashes/1\n"
 	// GuardsKey is equal for routes that admit the same requests. A route without it takes no path that has readings.
 	GuardsKey = "guards"
-	// NormalizingMark begins the GuardsKey of a route that takes such a path only in its normalized form.
+	// NormalizingMark begins the GuardsKey of a route whose rewrite needs the normalized path. It takes no path that has readings.
 	NormalizingMark = "normalizes:"
 	// RootKey is the prefix that the route replaces by a single slash, if it does.
 	RootKey = "root"
+	// FiltersKey is equal for routes that enable the same filters. Envoy creates those of a request's first route, so it can
+	// move the request only to such a route.
+	FiltersKey = "filters"
 
 	// SlashesExpression gives a text if the path has readings, or a dot segment that Envoy has not resolved. A literal %
 	// would end the format.

@@ -3990,10 +3990,10 @@ type Settings struct {
 	// Example: {team: platform}
 	Labels map[string]string `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Whether nodes get `%2F`, `%5C` and `//` in a path as the client wrote them, which GitLab, RabbitMQ and S3 need.
-	// Such a request gets 400 unless its sent and its normalized path meet the same guards.
+	// Such a request gets 400 unless its sent and its normalized path meet the same guards. With false, each becomes one slash.
 	//
-	// Default: false
-	// Example: true
+	// Default: true
+	// Example: false
 	KeepEscapedSlashes *bool `protobuf:"varint,6,opt,name=keep_escaped_slashes,json=keepEscapedSlashes,proto3,oneof" json:"keep_escaped_slashes,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
