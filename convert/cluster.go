@@ -39,9 +39,31 @@ type Cluster struct {
 	// Class is the name of the objects' IngressClass, and Proxy the GatewayProxy of that or of their Gateway, if any.
 	Class string
 	Proxy File
-	// Inherited are the objects by which another controller guarded all Ingresses of the class: the ConfigMap of ingress-nginx,
-	// and global KongClusterPlugins. They close the routes that they guarded.
-	Inherited []File
+	// Inherited close the Ingresses that they guarded.
+	Inherited []ClassGuard
+}
+
+// ClassGuard is an access control that another controller applied to all Ingresses of a class.
+type ClassGuard struct {
+	// Name is one that [ClassGuards] returned. Problems have the File and end with the Reason.
+	Name, File, Reason string
+}
+
+// ClassGuards returns the names of the access controls in the ConfigMap of ingress-nginx, or in a global KongClusterPlugin.
+func ClassGuards(file File) (names []string) {
+	k := newKubernetes(newConverter(nil), &Cluster{})
+	k.gather(k.parse(file), "", "")
+	for _, m := range k.manifests {
+		if m.kind == "ConfigMap" {
+			k.nginxConfigMap(m)
+		} else if mayRestrict(m) {
+			names = append(names, m.kind)
+		}
+	}
+	for _, setting := range k.nginxSettings {
+		names = append(names, setting.name)
+	}
+	return names
 }
 
 // ForAPISIX reports whether the paths of an Ingress with these annotations match as with APISIX's controller.
@@ -87,8 +109,15 @@ type Guard struct {
 // A node of an Ingress with the weight 0 is to serve while the others have no endpoints.
 func (c Cluster) Objects(files []File) *Result {
 	k := newKubernetes(newConverter(c.Plugins), &c)
+	for _, g := range c.Inherited {
+		if r := (refusal{g.Name, g.Reason, &value{file: g.File}}); IsNginxGuard(g.Name) {
+			k.nginxSettings = append(k.nginxSettings, r)
+		} else {
+			k.inherited = append(k.inherited, r)
+		}
+	}
 	var documents []*value
-	for _, file := range slices.Concat(c.Inherited, files) {
+	for _, file := range files {
 		if document := k.parse(file); document != nil {
 			documents = append(documents, document)
 		}

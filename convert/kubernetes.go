@@ -62,6 +62,8 @@ type kubernetes struct {
 	defaultClass                    *manifest
 	// nginxSettings are access controls in the ConfigMap of ingress-nginx.
 	nginxSettings []refusal
+	// inherited are the other guards of [Cluster.Inherited], which no annotation replaces.
+	inherited []refusal
 
 	// gateways are by namespace/name.
 	gateways map[string]*gateway
@@ -343,7 +345,7 @@ func (k *kubernetes) begin(m *manifest) *kubeService {
 			s.Labels[label.name] = label.text()
 		}
 	}
-	k.refuse(s.GetPlugins(), resource.WhereService, slices.Concat(m.refusals, k.policiesFor(m.kind, m.name), k.policiesFor("", "")))
+	k.refuse(s.GetPlugins(), resource.WhereService, slices.Concat(m.refusals, k.policiesFor(m.kind, m.name), k.policiesFor("", ""), k.inherited))
 	k.services = append(k.services, s)
 	return s
 }

@@ -146,7 +146,7 @@ func (k *kubernetes) other(m *manifest) bool {
 	if len(k.problems) > notes { // of ingress-nginx itself
 		k.global = append(k.global, m.value)
 	}
-	if (m.kind == "KongClusterPlugin" || m.kind == "KongPlugin") && labels.get("global").text() == "true" && (k.live == nil || mayRestrict(m)) {
+	if (m.kind == "KongClusterPlugin" || m.kind == "KongPlugin") && labels.get("global").text() == "true" {
 		k.policies[[2]string{}] = append(k.policies[[2]string{}], m)
 	}
 	ofKubernetes := !strings.Contains(m.group, ".") || (strings.HasSuffix(m.group, ".k8s.io") && m.group != gatewayAPI)

@@ -30,6 +30,8 @@ type leader struct {
 	keys    []resource.Key
 	next    outcome
 	refused map[translate.Key]string
+	// recalled is set once the group's records have been read. From then on the plan has the newest.
+	recalled bool
 }
 
 func (c *Controller) newLeader() *leader {
@@ -39,6 +41,7 @@ func (c *Controller) newLeader() *leader {
 		namespaces: map[resource.Key]string{},
 	}}
 	l.reporter = newReporter(c, l.owners)
+	c.watcher.setRecords(nil) // another leader may have ended those of this replica's last term
 	return l
 }
 
@@ -93,6 +96,9 @@ func (l *leader) round(ctx context.Context, check bool) (err error) {
 	if check || g.digests == nil {
 		err = g.read(ctx)
 	}
+	if err == nil && !l.recalled {
+		err = l.recall(ctx)
+	}
 	l.replan()
 	listed, revision := g.listed, g.revision
 	if err == nil {
@@ -113,6 +119,27 @@ func (l *leader) round(ctx context.Context, check bool) (err error) {
 	l.reporter.publish(o)
 	l.health.wrote(cmp.Or(err, g.behind()))
 	return err
+}
+
+// recall reads the records of the listed group. Without them a plan would open the Ingresses whose guards are deleted.
+func (l *leader) recall(ctx context.Context) error {
+	var records []*translate.Object
+	for key := range l.group.digests {
+		if !translate.IsRecord(key) {
+			continue
+		}
+		stored, err := l.group.stored(ctx, key)
+		if err != nil {
+			return err
+		}
+		records = append(records, translate.Record(stored.GetPluginConfig()))
+	}
+	if l.plan != nil { // it was made while the group could not be read
+		records = append(records, l.plan.Records...)
+	}
+	l.watcher.setRecords(records)
+	l.recalled = true
+	return nil
 }
 
 // stamp gives the group's revision to the objects that a transaction changed, or to all.
@@ -181,6 +208,7 @@ func (l *leader) replan() {
 	}
 	if changes.Services {
 		l.next.services = &services{l.plan.Services, l.plan.Obsolete}
+		l.watcher.setRecords(l.plan.Records)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -43,6 +44,8 @@ type watcher struct {
 	before map[translate.Key]*translate.Object
 	// expiring holds the deleted classes that are still among the objects, and until when.
 	expiring map[translate.Key]time.Time
+	// records are the objects that come from the group, and not from Kubernetes.
+	records map[translate.Key]*translate.Object
 	// kinds are those that have been listed, or that the cluster does not have.
 	kinds map[string]schema.GroupVersionResource
 }
@@ -208,6 +211,27 @@ func (w *watcher) store(key translate.Key, o *translate.Object) {
 		delete(w.before, key)
 	}
 	signal(w.changed)
+}
+
+// setRecords replaces the objects of [translate.Plan.Records]. Of two with one name the later counts.
+func (w *watcher) setRecords(records []*translate.Object) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	before := w.records
+	w.records = map[translate.Key]*translate.Object{}
+	for _, o := range records {
+		w.records[o.Key()] = o
+	}
+	for key := range before {
+		if w.records[key] == nil {
+			w.store(key, nil)
+		}
+	}
+	for key, o := range w.records {
+		if before[key] == nil || !maps.Equal(before[key].Labels, o.Labels) {
+			w.store(key, o)
+		}
+	}
 }
 
 // change is that of one object. before is nil for a new one, after for a deleted one.

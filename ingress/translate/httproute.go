@@ -34,11 +34,11 @@ func (t *translator) httpRoute(o *Object, l *listener, hosts, except []string, l
 		a.warnings = append(a.warnings, warnings...)
 		return node, nil
 	})
-	annotated := unappliedGuard(o)
+	unapplied := cmp.Or(unappliedGuard(o), t.foreignGuard(o, l))
 	for i, rule := range body[route](o).Spec.Rules {
 		converted := converter.Rule(o.Kind, rule.json, convert.Listener{Scheme: strings.ToLower(string(l.Protocol)), Port: l.Port})
 		unresolved, problem := t.missingExtension(o, rule) != nil, firstProblem(converted)
-		guard := cmp.Or(annotated, o.unknownAt("rules", i))
+		guard := cmp.Or(unapplied, o.unknownAt("rules", i))
 		for _, text := range textsOf(converted.Warnings) {
 			a.warnings = append(a.warnings, fmt.Sprintf("rules[%d].%s", i, text))
 		}

@@ -43,7 +43,7 @@ func Kinds() []Kind {
 	const gateway = gatewayv1.GroupName
 	v1, v2, beta := []string{"v1"}, []string{"v2", "v2beta3"}, []string{"v1", "v1beta1", "v1alpha2"}
 	alpha, v1alpha1 := []string{"v1", "v1alpha3", "v1alpha2"}, []string{"v1alpha1"}
-	return []Kind{
+	return append([]Kind{
 		{"Namespace", "", "namespaces", v1, nil, false},
 		{"Service", "", "services", v1, of[corev1.Service], true},
 		{"Secret", "", "secrets", v1, of[corev1.Secret], true},
@@ -72,7 +72,7 @@ func Kinds() []Kind {
 		{backendPolicy, apisixGroup, "backendtrafficpolicies", v1alpha1, of[apisixPolicy], true},
 		{routePolicy, apisixGroup, "httproutepolicies", v1alpha1, of[apisixPolicy], true},
 		{kongClusterPlugin, "configuration.konghq.com", "kongclusterplugins", v1, nil, true},
-	}
+	}, foreignKinds()...)
 }
 
 // Key names an object of Kubernetes.
@@ -112,6 +112,9 @@ func (k Kind) Decode(fields map[string]any) (*Object, error) {
 		upgradePolicy(spec, meta["namespace"])
 	case "Gateway":
 		upgradeGateway(spec)
+	}
+	if isForeign(k.Name) { // each has a status of its own shape
+		delete(fields, "status")
 	}
 	o := &Object{unknown: unknownFields(k.Name, spec), omitted: omitted}
 	data, err := json.Marshal(fields)

@@ -47,6 +47,8 @@ type Plan struct {
 	// without a Gateway.
 	Services map[Key]*corev1.Service
 	Obsolete []string
+	// Records stand for the items that keep the guards of other controllers. The Cluster of the next translation must have them.
+	Records []*Object
 
 	options Options
 	steps   map[stepID]*step
@@ -96,6 +98,7 @@ type translator struct {
 	parents  map[Key]*parent
 	grants   map[string][]*gatewayv1.ReferenceGrant // by namespace
 	policies map[servicePort][]*policy              // by age
+	foreign  []*Object                              // the policies of other controllers
 	// ports are those of the data planes that Gateways have.
 	ports map[int32]bool
 	// earlier are the memos of the run before; memo is the one being recorded.
@@ -173,6 +176,8 @@ func (t *translator) gatewayAPI() {
 	t.readPolicies()
 	t.gateways()
 	t.reportClasses()
+	t.recordLegacies()
+	t.readForeignPolicies()
 	for _, kind := range []string{"HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute"} {
 		for _, r := range t.all(kind) {
 			t.route(r)

@@ -165,7 +165,7 @@ func (t *translator) attach(o *Object, l *listener) attachment {
 	}
 	proxy, _ := proxyRef(l.gateway.Object)
 	leads := t.leads(o, l.gateway, hosts)
-	a := remember(t, fmt.Sprintln(o.Key(), l.id, l.host, hosts, except, proxy, leads), func() attachment {
+	a := remember(t, fmt.Sprintln(o.Key(), l.id, l.host, hosts, except, proxy, leads, t.foreignGuard(o, l)), func() attachment {
 		return t.httpRoute(t.get(o.Key()), l, hosts, except, leads)
 	})
 	t.report(o).warn(a.warnings...)

@@ -88,7 +88,7 @@ type Changes struct {
 	Owners []Key
 	// Reports were added, replaced or removed.
 	Reports []Key
-	// Services is set if Plan.Services and Plan.Obsolete were replaced.
+	// Services is set if Plan.Services, Plan.Obsolete and Plan.Records were replaced.
 	Services bool
 }
 

@@ -23,7 +23,7 @@ func (t *translator) streamRoute(o *Object, l *listener, hosts []string) *fault 
 	}
 	upstream, problem := t.streamUpstream(l, backends)
 	var lost *fault
-	if guard := cmp.Or(unappliedGuard(o), o.unknownAt("", -1), problem); guard != "" {
+	if guard := cmp.Or(unappliedGuard(o), t.foreignGuard(o, l), o.unknownAt("", -1), problem); guard != "" {
 		backends, lost = nil, faultf(Invalid, "%s", guard)
 	}
 	for _, host := range hosts {

@@ -5,28 +5,115 @@ import (
 	"slices"
 	"strings"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"github.com/musterhq/muster/convert"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 )
 
 // A class that another controller served may have had guards for all its Ingresses. This file finds them, so that package convert
-// closes the routes that they guarded.
+// closes the routes that they guarded. Uninstalling that controller deletes them, which must open nothing. So the group gets a record
+// of each object with such guards, and the caller puts the records into the Cluster.
 
 const kongClusterPlugin = "KongClusterPlugin"
 
-// inherited returns the objects that may hold such guards for an IngressClass.
-func (t *translator) inherited(class *Object) (files []convert.File) {
-	for _, key := range nginxConfigMaps(class) {
-		if o := t.get(key); o != nil {
-			files = append(files, fileOf(o))
+// recordKind is the kind of the objects in [Plan.Records].
+const recordKind = "InheritedGuards"
+
+// recordPrefix begins the id of a record. In the group it is a plugin_config without plugins.
+const recordPrefix = "inherited-guards-"
+
+// forgetNote is the annotation of an IngressClass that ends the guards of deleted objects.
+const forgetNote = "muster/forget-deleted-guards"
+
+// IsRecord reports whether an object of the group is a record.
+func IsRecord(key resource.Key) bool {
+	return key.Kind == musterv1.Kind_KIND_PLUGIN_CONFIG && strings.HasPrefix(key.ID, recordPrefix)
+}
+
+// Record returns the object for a Cluster that stands for a record of the group.
+func Record(stored *musterv1.PluginConfig) *Object {
+	return &Object{TypeMeta: metav1.TypeMeta{Kind: recordKind}, ObjectMeta: metav1.ObjectMeta{Name: stored.GetId(), Labels: stored.GetLabels()}}
+}
+
+// legacy is what one object of another controller required of the Ingresses of a class.
+type legacy struct {
+	source Key
+	guards []string
+}
+
+// legacies returns those of an IngressClass. An object that exists says what it requires, and a record speaks for a deleted one.
+func (t *translator) legacies(class string) (all []legacy) {
+	var sources []Key
+	var forgets bool
+	if o := t.get(Key{Kind: "IngressClass", Name: class}); t.serves(o) {
+		sources, forgets = nginxConfigMaps(o), o.Annotations[forgetNote] == "true"
+		for _, plugin := range t.all(kongClusterPlugin) {
+			sources = append(sources, plugin.Key())
 		}
 	}
-	for _, o := range t.all(kongClusterPlugin) {
-		if o.Labels["global"] == "true" && cmp.Or(o.Annotations["kubernetes.io/ingress.class"], "kong") == class.Name {
-			files = append(files, fileOf(o))
+	recorded := map[Key][]string{}
+	for _, record := range t.all(recordKind) {
+		if is := record.Labels; is["class"] == class {
+			source := Key{is["kind"], is["namespace"], is["name"]}
+			sources, recorded[source] = append(sources, source), strings.Fields(is["guards"])
 		}
 	}
-	return files
+	slices.SortFunc(sources, func(a, b Key) int { return cmp.Compare(a.String(), b.String()) })
+	for _, source := range slices.Compact(sources) {
+		var guards []string
+		switch o := t.get(source); {
+		case o == nil && !forgets:
+			guards = recorded[source]
+		case o != nil && (o.Kind != kongClusterPlugin || isGlobalFor(o, class)):
+			guards = convert.ClassGuards(fileOf(o))
+		}
+		if len(guards) > 0 {
+			all = append(all, legacy{source, guards})
+		}
+	}
+	return all
+}
+
+func isGlobalFor(plugin *Object, class string) bool {
+	return plugin.Labels["global"] == "true" && cmp.Or(plugin.Annotations["kubernetes.io/ingress.class"], "kong") == class
+}
+
+// inherited returns the guards of the legacies of an IngressClass.
+func (t *translator) inherited(class *Object) (guards []convert.ClassGuard) {
+	for _, l := range t.legacies(class.Name) {
+		reason := "the access controls of another controller are not converted"
+		if t.get(l.source) == nil {
+			reason = "the object is deleted; once the Ingresses have other access controls, annotate the IngressClass " + class.Name + " with " + forgetNote + "=true"
+		}
+		for _, name := range l.guards {
+			guards = append(guards, convert.ClassGuard{Name: name, File: l.source.String(), Reason: reason})
+		}
+	}
+	return guards
+}
+
+// recordLegacies adds the records, also those of classes that are gone: Kubernetes replaces a class to give it to another controller.
+func (t *translator) recordLegacies() {
+	var classes []string
+	for _, class := range t.all("IngressClass") {
+		classes = append(classes, class.Name)
+	}
+	for _, record := range t.all(recordKind) {
+		classes = append(classes, record.Labels["class"])
+	}
+	slices.Sort(classes)
+	t.Records = nil
+	for _, class := range slices.Compact(classes) {
+		for _, l := range t.legacies(class) {
+			record := &musterv1.PluginConfig{Id: recordPrefix + digest(12, class, l.source), Labels: map[string]string{
+				"class": class, "kind": l.source.Kind, "namespace": l.source.Namespace, "name": l.source.Name, "guards": strings.Join(l.guards, " "),
+			}}
+			t.put(Key{}, &musterv1.Resource{Kind: &musterv1.Resource_PluginConfig{PluginConfig: record}})
+			t.Records = append(t.Records, Record(record))
+		}
+	}
 }
 
 // nginxConfigMaps returns where ingress-nginx may have its settings for a class. Only the class decides that: otherwise any namespace
@@ -56,7 +143,7 @@ func nginxConfigMaps(class *Object) (keys []Key) {
 	return keys
 }
 
-// closesFrom reports whether a problem says that one of the files closes routes.
-func closesFrom(files []convert.File, p resource.Problem) bool {
-	return strings.Contains(p.Message, "responds with 503") && slices.ContainsFunc(files, func(f convert.File) bool { return f.Name == p.File })
+// closesFrom reports whether a problem is about one of the guards.
+func closesFrom(guards []convert.ClassGuard, p resource.Problem) bool {
+	return slices.ContainsFunc(guards, func(g convert.ClassGuard) bool { return g.File == p.File })
 }

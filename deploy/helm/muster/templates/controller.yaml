@@ -68,6 +68,10 @@ rules:
   - {apiGroups: [networking.k8s.io], resources: [ingressclasses, ingresses], verbs: [list, watch]}
   - {apiGroups: [networking.k8s.io], resources: [ingresses/status], verbs: [patch]}
   - {apiGroups: [configuration.konghq.com], resources: [kongclusterplugins], verbs: [list, watch]}
+  - {apiGroups: [gateway.envoyproxy.io], resources: [securitypolicies, clienttrafficpolicies, envoyextensionpolicies], verbs: [list, watch]}
+  - {apiGroups: [gateway.kgateway.dev], resources: [trafficpolicies], verbs: [list, watch]}
+  - {apiGroups: [kuadrant.io], resources: [authpolicies], verbs: [list, watch]}
+  - {apiGroups: [security.istio.io], resources: [authorizationpolicies], verbs: [list, watch]}
   - apiGroups: [gateway.networking.k8s.io]
     resources: [gatewayclasses, gateways, listenersets, httproutes, grpcroutes, tlsroutes, tcproutes, referencegrants, backendtlspolicies]
     verbs: [list, watch]
@@ -76,7 +80,7 @@ rules:
     verbs: [patch]
   - apiGroups: [apisix.apache.org]
     resources: [apisixroutes, apisixtlses, apisixconsumers, apisixpluginconfigs, apisixglobalrules, apisixupstreams, pluginconfigs,
-      consumers, gatewayproxies, backendtrafficpolicies, httproutepolicies]
+      consumers, gatewayproxies, backendtrafficpolicies, httproutepolicies, l4routepolicies]
     verbs: [list, watch]
   - apiGroups: [apisix.apache.org]
     resources: [apisixroutes/status, apisixtlses/status, apisixconsumers/status, apisixpluginconfigs/status, apisixglobalrules/status,
