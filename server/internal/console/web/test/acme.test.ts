@@ -44,7 +44,8 @@ before(async () => {
   writeIssuer();
   const flags = ["--server-id=a", "--data-dir=a", "--bootstrap", "--insecure", "--secrets-file=secrets.json"];
   const server = processes.start(setting("MUSTER"), "server", ...flags, "--admin-addr=127.0.0.1:0", "--xds-addr=127.0.0.1:0");
-  const key = readFileSync(await server.printed(/(?<=The first API key is in ).+(?=\.\n)/), "utf8").trim();
+  const keyFile = await server.printed(/(?<=The first API key is in ).+(?=\.\n)/);
+  const key = readFileSync(join(processes.dir, keyFile), "utf8").trim();
   const address = await server.printed(/(?<=admin on )\S+(?=,)/);
   origin = `http://${address}`;
   Object.assign(processes.env, { MUSTER_ADDR: address, MUSTER_API_KEY: key });

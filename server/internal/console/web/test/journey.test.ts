@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
+import { join } from "node:path";
 import { after, before, test } from "node:test";
 import type { Browser, Page } from "playwright-core";
 import { button, commandIn, fill, inspect, launch, link, newProfile, publish, rows, see, signIn } from "./browser";
@@ -35,7 +36,8 @@ before(async () => {
   for (const { node } of environments) await once(node.listen(0, "127.0.0.1"), "listening");
   const ports = [`--admin-addr=${address(0)}`, `--xds-addr=${address(1)}`, `--raft-addr=${address(2)}`];
   const server = processes.start(setting("MUSTER"), "server", "--server-id=a", "--data-dir=a", "--bootstrap", ...ports);
-  const key = readFileSync(await server.printed(/(?<=The first API key is in ).+(?=\.\n)/), "utf8").trim();
+  const keyFile = await server.printed(/(?<=The first API key is in ).+(?=\.\n)/);
+  const key = readFileSync(join(processes.dir, keyFile), "utf8").trim();
   browser = await launch();
   profile = await newProfile(browser, { ignoreHTTPSErrors: true });
   page = await profile.context.newPage();
