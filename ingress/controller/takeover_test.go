@@ -31,7 +31,8 @@ func TestLeader_UninstallingAnotherControllerOpensNothing(t *testing.T) {
 			var r *rig
 			restart := func(classMeta string) {
 				before := r
-				if r = newRig(t, Config{}); before != nil {
+				r = newRig(t, Config{})
+				if before != nil {
 					*r.server = *before.server
 				}
 				r.inform(fmt.Sprintf(class, classMeta))

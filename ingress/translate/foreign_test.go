@@ -43,7 +43,8 @@ func TestTranslate_PoliciesOfOtherControllersCloseTheirTargets(t *testing.T) {
 			t.Errorf("%+v: the status is\n%s", c, status)
 		}
 		cluster.Remove(policy)
-		if plan.Update(cluster, []translate.Key{policy.Key()}); closedRoutes(plan) != "" {
+		plan.Update(cluster, []translate.Key{policy.Key()})
+		if closedRoutes(plan) != "" {
 			t.Errorf("%+v: %q stay closed without it", c, closedRoutes(plan))
 		}
 	}
