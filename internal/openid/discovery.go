@@ -66,6 +66,15 @@ func open(config map[string]*structpb.Value) []string {
 	return slices.DeleteFunc(names, func(name string) bool { return name != issuer && config[name].GetStringValue() != "" })
 }
 
+// needed is open without the fields that introspection by default makes needless. [DocumentURL] must go on counting those.
+// A jwks_uri from the document would turn that default off.
+func needed(config map[string]*structpb.Value) []string {
+	if config["bearer_only"].GetBoolValue() && Introspects(config) {
+		return nil
+	}
+	return open(config)
+}
+
 // Derived lists what must be derived from the URL of an object's discovery document while the
 // document is not known.
 func Derived(r *musterv1.Resource) []string {
@@ -73,7 +82,7 @@ func Derived(r *musterv1.Resource) []string {
 	if config["discovery"].GetStringValue() == "" {
 		return nil
 	}
-	return slices.DeleteFunc(open(config), func(name string) bool { return name == endSession }) // it is optional
+	return slices.DeleteFunc(needed(config), func(name string) bool { return name == endSession }) // it is optional
 }
 
 // SecretURL begins what [DocumentURL] returns if the URL is a secret. The reference follows.
@@ -110,7 +119,7 @@ func Complete(r *musterv1.Resource, summary string) {
 	if config == nil || json.Unmarshal([]byte(summary), &document) != nil {
 		return
 	}
-	for _, name := range open(config) {
+	for _, name := range needed(config) {
 		value := structpb.NewStringValue(document[name])
 		if name != issuer {
 			config[name] = value

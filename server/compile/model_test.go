@@ -88,7 +88,7 @@ func draw(t *rapid.T, tb testing.TB) *musterv1.Resource {
 					out[name].Fields["anonymous_consumer"] = structpb.NewStringValue(guest)
 				}
 			case "openid-connect":
-				out[name] = object(tb, map[string]any{"bearer_only": true, "discovery": pick([]string{"https://a.test", "https://a.test/b", "https://b.test"}, "provider")})
+				out[name] = object(tb, map[string]any{"bearer_only": true, "use_jwks": true, "client_id": "a", "discovery": pick([]string{"https://a.test", "https://a.test/b", "https://b.test"}, "provider")})
 			default:
 				out[name] = object(tb, map[string]any{"_meta": map[string]any{"disable": rapid.Bool().Draw(t, "disable")}})
 			}

@@ -30,6 +30,7 @@ type omission struct {
 var changedDefaults = []func(*musterv1.Resource) []omission{
 	unlistedProxies,
 	severalPermissions,
+	uncheckedTokens,
 	forwardedCredentials,
 	unverifiedUpstreams,
 	unverifiedServices,

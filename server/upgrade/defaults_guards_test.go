@@ -1,6 +1,8 @@
 package upgrade
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -29,6 +31,36 @@ func TestChangedDefaults_ListGuardsThatGetStricter(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("%s: the check lists %q, want %q", plugins, got, want)
+		}
+	}
+}
+
+func TestChangedDefaults_ListBearerTokensThatAreCheckedFurther(t *testing.T) {
+	const (
+		client      = `"client_id": "a", "client_secret": "b"`
+		anyAudience = `"claim_validator": {"audience": {"match_with_client_id": false}}`
+	)
+	for fields, want := range map[string][]string{
+		client:                           nil,
+		`"bearer_only": true`:            {"introspect responds", "match_with_client_id responds"},
+		`"bearer_only": true, ` + client: {"introspect admits", "match_with_client_id admits"},
+		`"bearer_only": true, "client_id": "a", ` + anyAudience:        {"introspect responds"},
+		`"bearer_only": true, "use_jwks": true, ` + client:             {"match_with_client_id admits"},
+		`"bearer_only": true, "introspect": true, ` + client:           {"match_with_client_id admits"},
+		`"bearer_only": true, "introspect": false, ` + anyAudience:     nil,
+		`"bearer_only": true, "jwks_uri": "https://a", ` + anyAudience: nil,
+		`"bearer_only": true, "public_key": "a", ` + anyAudience:       nil,
+	} {
+		r, _, problems := resource.DecodeObject(musterv1.Kind_KIND_ROUTE, []byte(`{"id": "a", "uri": "/", "plugins": {"openid-connect": {`+fields+`}}}`))
+		if len(problems) > 0 {
+			t.Fatal(fields, problems)
+		}
+		var got []string
+		for _, o := range omissionsOf(&state.Entry{Resource: r}) {
+			got = append(got, o.path[strings.LastIndex(o.path, ".")+1:]+" "+strings.Fields(o.effect)[0])
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: the check lists %q, want %q", fields, got, want)
 		}
 	}
 }

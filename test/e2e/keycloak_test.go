@@ -52,7 +52,7 @@ services:
   - name: api
     uris: [/api]
     plugins:
-      openid-connect: {discovery: *discovery, bearer_only: true, use_jwks: true, client_id: api, claim_validator: {audience: {match_with_client_id: true}}}
+      openid-connect: {discovery: *discovery, bearer_only: true, use_jwks: true, client_id: api}
 `
 
 // keycloakSite has data planes in front of an application whose users log in at Keycloak.

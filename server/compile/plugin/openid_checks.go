@@ -6,8 +6,7 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// openIDChecks are the fields of openid-connect that package extension honours. Introspection has a
-// field of its own: stored objects name an introspection_endpoint, and their Envoys may have no agent.
+// openIDChecks are the fields of openid-connect that package extension honours.
 type openIDChecks struct {
 	Introspect bool     `json:"introspect"`
 	Endpoint   string   `json:"introspection_endpoint"`
@@ -30,7 +29,12 @@ func (c openIDConfig) checkChecks(config Config) resource.Problems {
 	case !c.Introspect:
 		return nil
 	case c.ClientID == "" || c.Secret == "" || c.Endpoint == "" && parseURL(c.Discovery) == nil && !resource.IsSecretRef(c.Discovery):
-		return problemAt("introspect", resource.CodeRequired, "needs client_id, client_secret, and discovery or introspection_endpoint", "")
+		const needs = "needs client_id, client_secret, and discovery or introspection_endpoint"
+		if config.GetFields()["introspect"] == nil {
+			return problemAt("introspect", resource.CodeRequired, "is the default with bearer_only, and "+needs,
+				"or set use_jwks: true to verify only signatures, which accepts a revoked token until it expires")
+		}
+		return problemAt("introspect", resource.CodeRequired, needs, "")
 	case c.Method != "client_secret_basic" && c.Method != "client_secret_post":
 		return problemAt("introspection_endpoint_auth_method", resource.CodeUnsupported, "data planes authenticate to the provider with the client secret", "write client_secret_basic or client_secret_post")
 	}
@@ -47,9 +51,22 @@ func (c openIDConfig) callChecks(out *Output, config Config) string {
 	for _, name := range []string{"session", "jwk_expires_in", "use_jwks", "use_pkce"} {
 		delete(fields, name)
 	}
-	fields["ssl_verify"] = c.Verify
+	fields["ssl_verify"], fields["introspect"] = c.Verify, c.Introspect
+	if c.BearerOnly {
+		nested(nested(fields, "claim_validator"), "audience")["match_with_client_id"] = c.Claims.Audience.Match
+	}
 	fields["timeout"], fields["claims_header"], fields["token_cookie"] = min(c.Timeout, 60)*1000, header, c.loginCookies()+"access"
 	fields["standard_base64"] = true
 	out.call("openid-connect", fields, failClosed)
 	return header
+}
+
+// nested returns the object in a field, and adds it if it is missing.
+func nested(fields map[string]any, name string) map[string]any {
+	object, found := fields[name].(map[string]any)
+	if !found {
+		object = map[string]any{}
+		fields[name] = object
+	}
+	return object
 }

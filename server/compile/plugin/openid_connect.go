@@ -24,13 +24,14 @@ func openIDConnect() Plugin {
 		Name: "openid-connect",
 		Text: "Logs browsers in with an OpenID Connect provider or, with bearer_only, requires a bearer token from the\n" +
 			"provider in the Authorization header.\n\n" +
-			"Data planes verify tokens with the provider's public keys, which they fetch themselves. Without introspect\n" +
-			"they do not query the provider about a token, so a revoked token is accepted until it expires. The issuer and\n" +
+			"With bearer_only, data planes ask the provider about each new token (introspection), which needs client_id and\n" +
+			"client_secret. With use_jwks, public_key or jwks_uri they verify its signature instead, so a revoked token is\n" +
+			"accepted until it expires. A request without a valid token gets 401. One with a token whose audiences lack\n" +
+			"client_id gets 403, unless match_with_client_id is false.\n\n" +
+			"Data planes fetch the provider's public keys themselves. The issuer and\n" +
 			"the URLs of keys and endpoints come from the discovery document if [the servers may read it](../traffic/authentication.md).\n" +
 			"Otherwise they are derived from `discovery`, with a warning. A client's own X-Access-Token, X-ID-Token,\n" +
 			"X-Raw-ID-Token, X-Refresh-Token and X-Userinfo are removed.\n\n" +
-			"With bearer_only, a request without a valid token gets 401, and one with a token for another audience gets\n" +
-			"403.\n\n" +
 			"For a [login](../traffic/logins.md), browsers are redirected to the provider and return to redirect_uri, whose path must match the\n" +
 			"route. The login needs HTTPS: browsers do not send its cookies over plain HTTP. The cookies are HttpOnly,\n" +
 			"Secure and SameSite=Lax, contain the encrypted tokens, and are valid on every data plane of the group. The\n" +
@@ -43,7 +44,7 @@ func openIDConnect() Plugin {
 			"A session with a timeout is not refreshed, so it also ends with its access token. To have it refreshed, set max_age in\n" +
 			"authorization_params to at most the timeout: it then counts from the claim auth_time, and users authenticate\n" +
 			"at the provider again when it has passed. Routes share a session only if they limit it in the same one of these ways, or not at all.\n\n" +
-			"For introspect, required_scopes and claim_schema, Envoy needs [an agent](../operate/agent-plugins.md); without one it\n" +
+			"For introspection, required_scopes and claim_schema, Envoy needs [an agent](../operate/agent-plugins.md); without one it\n" +
 			"responds with 503.",
 		Example: `
 services:
@@ -64,7 +65,8 @@ services:
           openid-connect:
             discovery: https://id.example.com/realms/shop/.well-known/openid-configuration
             bearer_only: true
-            use_jwks: true`,
+            use_jwks: true
+            client_id: shop`,
 		Position: rewriteAt(80),
 		Sets:     always("http_x-access-token", "http_x-id-token", "http_x-refresh-token", "http_x-userinfo"),
 		Inspects: beforeRewrites,
@@ -83,8 +85,8 @@ services:
 				"public_key": {"type": "string", "description": "The provider's public key or certificate, in PEM, instead of keys that are fetched."},
 				"token_signing_alg_values_expected": {"type": "string", "description": "The algorithm that a token must have, such as RS256, with public_key, or with bearer_only and use_jwks."},
 				"bearer_only": {"type": "boolean", "default": false, "description": "Whether requests must have a token. Otherwise browsers log in."},
-				"client_id": {"type": "string", "description": "The gateway's client id at the provider, for a login. With match_with_client_id, a required audience of the token."},
-				"client_secret": {"type": "string", "x-secret": true, "description": "The secret for client_id, for a login. A public client has use_pkce and session.secret instead."},
+				"client_id": {"type": "string", "description": "The gateway's client id at the provider, for a login or introspection. A bearer token must have it as an audience."},
+				"client_secret": {"type": "string", "x-secret": true, "description": "The secret for client_id, for a login or introspection. A public client has use_pkce and session.secret instead."},
 				"redirect_uri": {"type": "string", "description": "Where the provider redirects browsers after a login: a URL or a path of the route. The default is the requested path followed by /.apisix/redirect, as in API7: the route then needs a *, and the provider must allow all such URLs."},
 				"scope": {"type": "string", "default": "openid", "description": "The scopes to request, separated by spaces."},
 				"authorization_endpoint": {"type": "string", "description": "The URL at which browsers log in, from the discovery document. Specific to muster."},
@@ -109,7 +111,7 @@ services:
 							"description": "The issuers whose tokens are accepted. The default is the issuer in the discovery document. Without the document it is derived from discovery, and is not checked for Keycloak or with public_key."}
 					}},
 					"audience": {"type": "object", "properties": {
-						"match_with_client_id": {"type": "boolean", "default": false, "description": "Whether client_id must be among the token's audiences."},
+						"match_with_client_id": {"type": "boolean", "default": true, "description": "Whether client_id must be among a bearer token's audiences. With false, tokens that the provider issued for other applications pass."},
 						"claim": {"type": "string", "default": "aud", "x-only": ["aud"], "x-reason": "Envoy reads the audiences from aud", "description": "The claim with the audiences."},
 						"required": {"type": "boolean", "default": false, "description": "Whether a token must have an audience. With match_with_client_id it must."}
 					}}
@@ -119,16 +121,16 @@ services:
 				"access_token_in_authorization_header": {"type": "boolean", "default": false, "description": "Whether the token is sent only in Authorization."},
 				` + trustFields("the provider's") + `,
 				"jwk_expires_in": {"description": "Seconds after which data planes fetch the keys again, if fewer than 60."},
-				"use_jwks": {"description": "Confirms that bearer tokens are verified with the provider's keys, which is the default here. APISIX introspects them without it."},
+				"use_jwks": {"description": "With true, bearer tokens are verified with the provider's keys instead of being introspected."},
 				"timeout": {"type": "integer", "default": 3, "minimum": 1, "description": "Seconds to wait for the keys."},
 				"required_scopes": {"type": "array", "items": {"type": "string"}, "description": "Required scopes; a token without them gets 403."},
 				"claim_schema": {"description": "A JSON Schema for the claims; requests that do not match get 401. After a login it applies to an object with user and id_token, both containing the ID token's claims."},
-				"introspect": {"type": "boolean", "default": false, "description": "Whether the access token of a request or session, which need not be a JWT, is checked by token introspection. A token that the provider does not confirm gets 401. Specific to muster."},
+				"introspect": {"type": "boolean", "description": "Whether the access token of a request or session, which need not be a JWT, is checked by token introspection. A token that the provider does not confirm gets 401. The default is true with bearer_only, unless there is use_jwks, public_key or jwks_uri. Specific to muster."},
 				"introspection_endpoint": {"type": "string", "description": "URL of the introspection endpoint; overrides the discovery document."},
 				"introspection_endpoint_auth_method": {"type": "string", "default": "client_secret_basic", "description": "How client_secret is sent to that endpoint: client_secret_basic or client_secret_post."},
 				"introspection_interval": {"type": "number", "default": 0, "description": "Seconds after which a token is introspected again; with 0, not before it expires."},
 				"introspection_addon_headers": {"type": "array", "items": {"type": "string"}, "description": "Request headers to send to the introspection endpoint."},
-				"realm": {"type": "string", "default": "apisix", "description": "The realm in WWW-Authenticate when introspect or claim_schema rejects a request."},
+				"realm": {"type": "string", "default": "apisix", "description": "The realm in WWW-Authenticate when introspection or claim_schema rejects a request."},
 				` + unused(`access_token_expires_leeway accept_none_alg accept_unsupported_alg
 					cache_segment client_jwt_assertion_expires_in client_rsa_private_key client_rsa_private_key_id
 					force_reauthorize iat_slack introspection_expiry_claim jwt_verification_cache_ignore
@@ -187,6 +189,10 @@ type openIDConfig struct {
 
 func openIDOf(config Config) (c openIDConfig) {
 	config.decode(&c)
+	c.Introspect = openid.Introspects(config.GetFields())
+	if openid.AudienceMatch(config.GetFields()) == nil {
+		c.Claims.Audience.Match = c.BearerOnly // a login checks the audience of its ID token anyway
+	}
 	return c
 }
 
@@ -222,7 +228,8 @@ func checkOpenID(config Config) resource.Problems {
 		add("claim_validator.audience.required", resource.CodeUnsupported, "Envoy can check for a specific audience, but not for the presence of any", "set match_with_client_id, too")
 	}
 	if c.Claims.Audience.Match && c.ClientID == "" {
-		add("client_id", resource.CodeRequired, "is required with match_with_client_id", "")
+		add("client_id", resource.CodeRequired, "is required with match_with_client_id, to refuse the tokens of other applications",
+			"set it to the audience of your tokens; or accept any with claim_validator: {audience: {match_with_client_id: false}}")
 	}
 	return problems
 }

@@ -43,17 +43,7 @@ func checkNewOpenID(config Config) resource.Problems {
 		warn(true, "discovery", unread+"keys are expected at "+provider.keys, allowOrCopy)
 	}
 
-	const unrevoked = "tokens are verified with the provider's keys, so a revoked one is accepted until it expires; APISIX would introspect them"
-	const choose = "set use_jwks: true to confirm this, or introspect: true"
-	switch introspected := c.BearerOnly && !local; {
-	case c.Introspect:
-	case c.Endpoint != "" && introspected:
-		refuse(true, "introspection_endpoint", "is not used: "+unrevoked, choose)
-	case c.Endpoint != "":
-		warn(true, "introspection_endpoint", "has no effect: tokens are verified with the provider's keys", "set introspect: true to query the provider")
-	default:
-		warn(introspected && c.JWKS == "", "bearer_only", unrevoked, choose)
-	}
+	warn(c.Endpoint != "" && !c.Introspect, "introspection_endpoint", "has no effect: tokens are verified with the provider's keys", "set introspect: true to query the provider")
 	problems = append(problems, c.checkTokenRule(config)...)
 	ignored(fetchesKeys && c.tokenRule(config).algorithm == "", algorithmField, "a token may use any algorithm that the provider's keys allow")
 	warn(login && (local || c.Endpoint != ""), "bearer_only", "is false, so a token in the Authorization header is not accepted in place of a login, as it is in APISIX",

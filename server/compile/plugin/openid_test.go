@@ -20,12 +20,12 @@ func compiledOpenID(t *testing.T, fields string) (*Output, resource.Problems) {
 }
 
 func TestOpenID_NamesDifferencesAtTheirFields(t *testing.T) {
-	const login, bearer = `discovery: "https://id.test/realms/r", client_id: a, client_secret: b, `, `discovery: "https://id.test/realms/r", bearer_only: true, `
+	const login, bearer = `discovery: "https://id.test/realms/r", client_id: a, client_secret: b, `, `discovery: "https://id.test/realms/r", bearer_only: true, client_id: a, `
 	for fields, want := range map[string]string{ // a refusal ends in !
-		login + `use_pkce: true, use_nonce: false, force_reauthorize: false`: "",
-		bearer + `use_jwks: true, session: {absolute_timeout: 5}`:            "",
-		bearer + `realm: r`: "bearer_only",
-		bearer + `introspection_endpoint: "https://id.test/i"`:                                                             "introspection_endpoint!",
+		login + `use_pkce: true, use_nonce: false, force_reauthorize: false`:                                               "",
+		bearer + `use_jwks: true, session: {absolute_timeout: 5}`:                                                          "",
+		bearer + `client_secret: b, realm: r`:                                                                              "",
+		bearer + `client_secret: b, introspection_endpoint: "https://id.test/i"`:                                           "",
 		bearer + `introspection_endpoint: "https://id.test/i", use_jwks: true`:                                             "introspection_endpoint",
 		bearer + `token_signing_alg_values_expected: RS256, use_jwks: true`:                                                "",
 		bearer + `token_signing_alg_values_expected: "RS256'", use_jwks: true`:                                             "token_signing_alg_values_expected!",
@@ -99,12 +99,39 @@ func TestOpenID_PublicClients(t *testing.T) {
 
 func TestOpenID_TokenRulesCompile(t *testing.T) {
 	for _, fields := range []string{
-		`bearer_only: true, use_jwks: true, token_signing_alg_values_expected: RS256`,
+		`bearer_only: true, client_id: a, use_jwks: true, token_signing_alg_values_expected: RS256`,
 		`client_id: a, client_secret: b, session: {cookie: {lifetime: 60}}`,
 	} {
 		fields += `, discovery: "https://id.test/realms/r"`
 		if _, problems := compiledOpenID(t, fields); len(problems) > 0 {
 			t.Errorf("%s: %v", fields, problems)
+		}
+	}
+}
+
+// The previous release's gateway and agent take false for both fields, so they must be delivered.
+func TestOpenID_DeliversTheDefaultsOfBearerTokens(t *testing.T) {
+	for fields, want := range map[string][]string{
+		`realm: r`:                         {`"introspect":true`, `"match_with_client_id":true`},
+		`use_jwks: false`:                  {`"introspect":true`},
+		`use_jwks: true`:                   {`"introspect":false`, `"match_with_client_id":true`},
+		`use_jwks: true, introspect: true`: {`"introspect":true`},
+		`jwks_uri: "https://id.test/keys"`: {`"introspect":false`},
+		`introspect: false`:                {`"introspect":false`},
+		`claim_validator: {audience: {match_with_client_id: false}}`: {`"match_with_client_id":false`},
+		`claim_validator: {issuer: {valid_issuers: [i]}}`:            {`"match_with_client_id":true`, `"valid_issuers":["i"]`},
+	} {
+		out, problems := compiledOpenID(t, fields+`, discovery: "https://id.test", bearer_only: true, client_id: a, client_secret: b, required_scopes: [a]`)
+		var delivered []byte
+		for _, p := range out.Parts {
+			if strings.HasPrefix(p.Name, SecretPrefix) {
+				delivered = p.Config
+			}
+		}
+		for _, text := range want {
+			if !bytes.Contains(delivered, []byte(text)) {
+				t.Errorf("%s: no %s in %s; %v", fields, text, delivered, problems)
+			}
 		}
 	}
 }
@@ -119,7 +146,7 @@ func TestOpenID_Keys(t *testing.T) {
 		{`ssl_verify: false, jwk_expires_in: 86400`, false, 60},
 		{`jwk_expires_in: 5`, true, 5},
 	} {
-		out, problems := compiledOpenID(t, c.fields+strings.Repeat(",", min(len(c.fields), 1))+`discovery: "https://id.test", bearer_only: true, required_scopes: [a]`)
+		out, problems := compiledOpenID(t, c.fields+strings.Repeat(",", min(len(c.fields), 1))+`discovery: "https://id.test", bearer_only: true, use_jwks: true, client_id: a, required_scopes: [a]`)
 		filter, delivered := &jwtv3.JwtAuthentication{}, []byte(nil)
 		for _, p := range out.Parts {
 			if p.Name == "openid-connect" {

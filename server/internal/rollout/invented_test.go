@@ -19,7 +19,7 @@ func inventedChanges() []scenario {
 		audit      = `http-logger: {uri: "http://audit.test"}`
 		office     = `ip-restriction: {whitelist: [10.0.0.0/8]}`
 		anybody    = `ip-restriction: {whitelist: [0.0.0.0/0]}`
-		login      = `openid-connect: {discovery: "https://id.test/.well-known/openid-configuration", bearer_only: true, use_jwks: true%s}`
+		login      = `openid-connect: {discovery: "https://id.test/.well-known/openid-configuration", bearer_only: true, use_jwks: true, client_id: shop%s}`
 		collector  = `plugin_metadata: {opentelemetry: {collector: {address: "traces.test:4318", request_headers: {Authorization: %s}}}}`
 		withBackup = `upstreams: [{id: backend, nodes: [{host: 10.0.0.1, port: 80, weight: 1}, {host: 10.0.0.5, port: %d, weight: 1, priority: -1}]}]`
 		twoHosts   = `routes: [{id: partners, uri: /*, hosts: [partners.test, old.test], upstream_id: backend}]`

@@ -65,7 +65,7 @@ services:
   - {name: mocking, uris: [/mocking], plugins: {mocking: {response_example: "ROUND"}}}
   - {name: multi-auth, uris: [/multi-auth], plugins: {multi-auth: {auth_plugins: [{key-auth: {hide_credentials: FLIP}}, {basic-auth: {}}]}}}
   - {name: opa, uris: [/opa], plugins: {opa: {host: "http://127.0.0.1:$c", policy: pROUND, timeout: 10000}}}
-  - {name: openid-connect, uris: [/openid-connect], plugins: {openid-connect: {discovery: "http://127.0.0.1:$idp/realms/test/.well-known/openid-configuration", bearer_only: true, set_userinfo_header: FLIP}}}
+  - {name: openid-connect, uris: [/openid-connect], plugins: {openid-connect: {discovery: "http://127.0.0.1:$idp/realms/test/.well-known/openid-configuration", bearer_only: true, use_jwks: true, claim_validator: {audience: {match_with_client_id: false}}, set_userinfo_header: FLIP}}}
   - {name: opentelemetry, uris: [/opentelemetry], plugins: {opentelemetry: {sampler: {name: trace_id_ratio, options: {fraction: 0.ROUND1}}}}}
   - {name: otlp-logger, uris: [/otlp-logger], plugins: {otlp-logger: {uri: "http://127.0.0.1:$c/ROUND"}}}
   - {name: prometheus, uris: [/prometheus], plugins: {prometheus: {_meta: {disable: FLIP}}}}

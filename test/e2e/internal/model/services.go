@@ -6,7 +6,7 @@ import (
 )
 
 // ProviderToken is the placeholder for a valid token of the identity provider.
-const ProviderToken = "$jwt(sub=ann exp=3600)"
+const ProviderToken = "$jwt(sub=ann aud=shop exp=3600)"
 
 // Policy is the decision of the service that forward-auth and opa ask. It depends on all that a data
 // plane tells the service. role is the X-Role header of its response, "" for none.

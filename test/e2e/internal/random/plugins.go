@@ -21,7 +21,7 @@ const (
 	toA      = `weighted_upstreams: [{upstream: {nodes: {"127.0.0.1:$a": 1}}}]`
 	toC      = `weighted_upstreams: [{upstream: {nodes: {"127.0.0.1:$c": 1}}}]`
 	anyDate  = `clock_skew: 3000000000`
-	provider = `discovery: "http://127.0.0.1:$idp/realms/test/.well-known/openid-configuration", client_id: shop, client_secret: s, bearer_only: true`
+	provider = `discovery: "http://127.0.0.1:$idp/realms/test/.well-known/openid-configuration", client_id: shop, bearer_only: true, use_jwks: true`
 	refusal  = `functions: ['return function(conf) if ngx.var["http_" .. conf.header] == conf.key then return 403 end end']`
 )
 

@@ -32,7 +32,7 @@ var parts = []part{
 		"Bearer " + jwt(`{"key":"ann","plan":{"exp":4000000000},"exp":1000}`, secret), "Bearer " + jwt(`{"key":"ann","exp":"4000000000"}`, secret),
 		"Bearer " + jwt(`{"key":"ann","nbf":4000000000,"exp":4000000001}`, secret),
 		signature("ann", secret), signature("bob", secret), signature("ann", "forged"),
-		"Bearer " + model.ProviderToken, "Bearer $jwt(sub=ann exp=-3600)", "Bearer denied",
+		"Bearer " + model.ProviderToken, "Bearer $jwt(sub=ann aud=shop exp=-3600)", "Bearer denied",
 	}},
 	{"apikey", []string{"", "ann-key", "bob-key", "bad"}},
 	{"x-key", []string{"", "ann-key", "bob-key"}},
