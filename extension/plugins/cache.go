@@ -76,7 +76,7 @@ func (p *proxyCache) Request(_ context.Context, r *extension.Request) *extension
 		wishes = directivesOf(r.Header)
 	}
 	keep := r.Method != http.MethodHead && !anySet(r, p.NoCache) && !wishes.has("no-store")
-	switch c := p.responses.find(key, r); {
+	switch c := p.responses.find(key, r, p.Isolate); {
 	case anySet(r, p.Bypass) || wishes.has("no-store", "no-cache"):
 		status, keep = "BYPASS", false // nginx would store the response, which may be personal
 	case r.Header["If-Match"] != nil || r.Header["If-Unmodified-Since"] != nil: // for the upstream to evaluate
@@ -140,11 +140,6 @@ func (p *proxyCache) keyOf(r *extension.Request) storeKey {
 		for _, name := range identifying(r) {
 			parts = append(parts, name+":"+strings.Join(r.Header.Values(name), "\n"))
 		}
-		for name, value := range r.Cookies() {
-			if strings.HasPrefix(name, "login_") && strings.HasSuffix(name, "_id") { // of openid-connect
-				parts = append(parts, name+"="+value)
-			}
-		}
 	}
 	return keyOf(parts...)
 }
@@ -203,7 +198,7 @@ func (p *proxyCache) keep(key storeKey, asked *extension.Request, began time.Tim
 	resp.CopyBody(func(body []byte) {
 		if complete := err != nil || len(body) == length; complete && len(body) <= maxCached {
 			c.body = bytes.Clone(body)
-			p.responses.add(key, asked, c)
+			p.responses.add(key, asked, p.Isolate, c)
 		}
 	})
 }

@@ -179,7 +179,7 @@ func TestProxyCache_KeysDistinguishSpellings(t *testing.T) {
 // A variable has the first value, but PHP and Rails read the last.
 func TestProxyCache_KeysDistinguishRepetitions(t *testing.T) {
 	p := testCache(false, false)
-	p.Key = []string{"$arg_tenant_id", "$cookie_tenant"}
+	p.Key, p.Isolate = []string{"$arg_tenant_id", "$cookie_tenant"}, false
 	for _, step := range []cacheStep{
 		{request: "GET /a?tenant_id=a&tenant_id=b", want: "MISS"},
 		{request: "GET /a?tenant_id=a", want: "MISS"},
@@ -189,5 +189,27 @@ func TestProxyCache_KeysDistinguishRepetitions(t *testing.T) {
 		{request: "|Cookie: other=b; tenant=a", want: "HIT"},
 	} {
 		step.run(t, p)
+	}
+}
+
+func TestProxyCache_IsolatesCallersWhomTheUpstreamIdentifies(t *testing.T) {
+	for isolate, other := range map[bool]string{true: "MISS", false: "HIT"} {
+		p := testCache(false, false)
+		p.Isolate = isolate
+		for _, step := range []cacheStep{
+			{request: "|Cookie: s=ann", want: "MISS"},
+			{request: "|Cookie: s=ann|User-Agent: other|X-Muster-Route-Key: other", want: "HIT"},
+			{request: "|Cookie: s=bob", want: other},
+			{want: other},
+			{request: "|X-API-Key: ann", want: other},
+			{request: "|X-API-Key: ann", want: "HIT"},
+			{request: "|X-API-Key: ann|X-API-Key: bob", want: other},
+			{request: "|X_API_Key: ann", want: other},
+			{request: "|Private-Token: ann", want: other},
+			{request: "PURGE /a", want: "|200|"},
+			{request: "|Cookie: s=ann", want: "MISS"},
+		} {
+			step.run(t, p)
+		}
 	}
 }

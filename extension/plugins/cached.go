@@ -14,6 +14,7 @@ import (
 
 	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/internal/catalog"
+	"github.com/musterhq/muster/resource"
 )
 
 // responses is the storage of proxy-cache. A response is reachable only while two indexes exist, that
@@ -60,9 +61,16 @@ func (s responses) putIndex(key storeKey, vary []string) index {
 	}).(index)
 }
 
-// variant returns the key of the response that a request selects (RFC 9111, section 4.1).
-func (i index) variant(r *extension.Request) storeKey {
+// variant returns the key of the response that a request selects (RFC 9111, section 4.1). With isolate, a response also varies by
+// the cookies and the headers that look like credentials, because an upstream that checks those may not say so. They are no part of
+// the cache key, so that PURGE removes the responses for all their values.
+func (i index) variant(r *extension.Request, isolate bool) storeKey {
 	parts, names := append([]string{"variant", i.id}, i.vary...), slices.Sorted(maps.Keys(r.Header))
+	for _, sent := range names {
+		if isolate && !isInternal(sent) && resource.IsSecretName(sent) {
+			parts = append(parts, fmt.Sprintf("secret %s%q", sent, r.Header[sent]))
+		}
+	}
 	for _, name := range i.vary {
 		if name == "host" {
 			parts = append(parts, r.Host)
@@ -77,15 +85,15 @@ func (i index) variant(r *extension.Request) storeKey {
 }
 
 // find returns the response for a request, also an expired one, or nil.
-func (s responses) find(key storeKey, r *extension.Request) *cached {
-	value, _ := s.get(s.index(key).variant(r))
+func (s responses) find(key storeKey, r *extension.Request, isolate bool) *cached {
+	value, _ := s.get(s.index(key).variant(r, isolate))
 	if c, found := value.(*cached); found && s.index(c.resource).id == c.resourceID {
 		return c
 	}
 	return nil
 }
 
-func (s responses) add(key storeKey, r *extension.Request, c *cached) {
+func (s responses) add(key storeKey, r *extension.Request, isolate bool, c *cached) {
 	vary := strings.FieldsFunc(strings.ToLower(strings.Join(c.header["Vary"], ",")), func(c rune) bool { return c == ',' || c == ' ' || c == '\t' })
 	if c.header["Content-Encoding"] != nil {
 		vary = append(vary, "accept-encoding")
@@ -93,7 +101,7 @@ func (s responses) add(key storeKey, r *extension.Request, c *cached) {
 	slices.Sort(vary)
 	c.resource = resourceKey(r.Host, r.URI())
 	c.resourceID = s.putIndex(c.resource, nil).id
-	s.put(s.putIndex(key, slices.Compact(vary)).variant(r), c, len(c.body)+len(textOf(c.header)), math.MaxInt32)
+	s.put(s.putIndex(key, slices.Compact(vary)).variant(r, isolate), c, len(c.body)+len(textOf(c.header)), math.MaxInt32)
 }
 
 // satisfies reports whether a response is as fresh as a request's Cache-Control asks.

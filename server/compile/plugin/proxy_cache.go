@@ -29,10 +29,11 @@ responses are fetched again, not revalidated. On Envoy a hit without a Content-T
 Local rate limits do not count hits. In APISIX they do with cache_strategy disk, so a route
 with disk and a local limit-count or limit-req is not cached. Use memory, or a shared limit.
 
-With consumer_isolation the key also includes forward-auth's request_headers and upstream_headers and, with
-opa or auth-request, Cookie and the headers that they send upstream. It includes the user of htpasswd-auth and the
-certificate of client-cert-auth. If a policy or the upstream identifies callers by something else, such as an API
-key, add that to cache_key.
+With consumer_isolation, requests share a response only if they have the same consumer, Authorization and Cookie,
+and the same values in headers whose names suggest a secret, such as X-API-Key or X-Auth-Token. They must also agree in
+forward-auth's request_headers, the headers that authorization services send upstream, the user of htpasswd-auth and the
+certificate of client-cert-auth. Add a credential with another name to cache_key. For pages that are the same for
+everybody, set consumer_isolation to false, so that browsers with different cookies share them.
 
 In a global rule the plugin has no effect.
 
@@ -61,7 +62,7 @@ services:
 				"no_cache": {"type": "array", "minItems": 1, "items": {"type": "string"}, "description": "Variables. If one is neither empty nor 0, the response is not cached."},
 				"cache_control": {"type": "boolean", "default": false, "description": "Whether only the response's headers determine how long it is cached, and the request's Cache-Control is respected."},
 				"cache_set_cookie": {"type": "boolean", "default": false, "description": "Whether responses that set cookies are cached."},
-				"consumer_isolation": {"type": "boolean", "default": true, "description": "Whether responses are cached separately per consumer, login and Authorization value."},
+				"consumer_isolation": {"type": "boolean", "default": true, "description": "Whether responses are cached separately for each consumer, and each value of Cookie and of the headers with credentials."},
 				"hide_cache_headers": {"type": "boolean", "default": false, "description": "Whether Cache-Control and Expires are removed from responses."},
 				` + unused(`cache_zone max_resp_body_size`) + `
 			}
