@@ -128,6 +128,15 @@ const (
 	// StrictPathExpression is CheckedPathExpression, but also gives RefusedPath for TRACE and for two credentials.
 	StrictPathExpression = `request.method == 'TRACE' || 'authorization' in request.headers && request.headers['authorization'].contains(',') && ` +
 		`request.headers['authorization'].matches(r'` + TwoCredentialsPattern + `') ? '` + RefusedPath + `' : (` + CheckedPathExpression + `)`
+	// PooledPathExpression is StrictPathExpression, but also gives RefusedPath for NTLM. That logs in a connection to a node,
+	// which other clients use too. Envoys get it in place of StrictPathExpression.
+	PooledPathExpression = `request.method == 'TRACE' || 'authorization' in request.headers && (` +
+		`request.headers['authorization'].contains(',') && request.headers['authorization'].matches(r'` + TwoCredentialsPattern + `') || ` +
+		`(request.headers['authorization'].startsWith('N') || request.headers['authorization'].startsWith('n')) && ` +
+		`request.headers['authorization'].matches(r'` + NTLMPattern + `')) ? '` + RefusedPath + `' : (` + CheckedPathExpression + `)`
+	// NTLMPattern matches an Authorization with an NTLM message. Negotiate may wrap the message in SPNEGO, so its signature
+	// NTLMSSP can have any of the three alignments of base64.
+	NTLMPattern = `^(?:(?i:ntlm)(?: |$)|(?i:negotiate) [ -~]*(?:TlRMTVNT|5UTE1TU1|OVExNU1N))`
 	// TwoCredentialsPattern matches repeated Authorization headers, which Envoy has joined: outside quotes, a comma is
 	// followed by a scheme and not by a parameter (RFC 9110, section 11.4).
 	TwoCredentialsPattern = `^(?:[ !#-~]|"[ !#-~]*")*,[A-Za-z][\w-]* [!-<>-~]`

@@ -39,7 +39,7 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 		return func(x *exchange, _ http.Header) string { host, _ := splitPort(x.host); return strings.ToLower(host) }, nil
 	case wire.PathExpression, wire.CheckedPathExpression: // exchange.refusal has checked the method and the escapes
 		return func(x *exchange, _ http.Header) string { return withoutParameters(x.path) }, nil
-	case wire.StrictPathExpression:
+	case wire.StrictPathExpression, wire.PooledPathExpression:
 		return strictPath, nil
 	case wire.PortExpression, wire.OtherPortExpression: // writing the same port again changes nothing
 		return func(x *exchange, _ http.Header) string { _, port := splitPort(x.host); return port }, nil
@@ -183,6 +183,7 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 
 var (
 	twoCredentials = regexp.MustCompile(wire.TwoCredentialsPattern)
+	ntlmMessage    = regexp.MustCompile(wire.NTLMPattern)
 	textTypes      = regexp.MustCompile(wire.TextTypesPattern)
 )
 
@@ -203,13 +204,21 @@ func rememberLast(matches func(string) bool) func(string) bool {
 	}
 }
 
-// strictPath is wire.StrictPathExpression. Unlike Envoy, the gateway also knows the lines of Authorization.
+// strictPath is wire.PooledPathExpression. Unlike Envoy, the gateway also knows the lines of Authorization.
 func strictPath(x *exchange, _ http.Header) string {
 	lines := x.in.Header["Authorization"]
-	if x.method == http.MethodTrace || len(lines) > 1 || len(lines) == 1 && strings.Contains(lines[0], ",") && twoCredentials.MatchString(lines[0]) {
+	if x.method == http.MethodTrace || len(lines) > 1 || (len(lines) == 1 && refusedAuthorization(lines[0])) {
 		return wire.RefusedPath
 	}
 	return withoutParameters(x.path)
+}
+
+// refusedAuthorization reports whether an Authorization has two credentials or an NTLM message. Ordinary ones reach no regular expression.
+func refusedAuthorization(value string) bool {
+	if strings.Contains(value, ",") && twoCredentials.MatchString(value) {
+		return true
+	}
+	return value != "" && (value[0] == 'N' || value[0] == 'n') && ntlmMessage.MatchString(value)
 }
 
 // charsetOf returns what has been put into wire.CharsetExpression.

@@ -47,7 +47,7 @@ func earlyMutations(proxies *musterv1.TrustedProxies) []*mutationrulesv3.HeaderM
 	}
 	all = append(all,
 		setHeader(wire.HostHeader, "%CEL("+wire.BytewiseHostExpression+")%"),
-		setHeader(wire.PathHeader, "%CEL("+wire.StrictPathExpression+")%"),
+		setHeader(wire.PathHeader, strictPathFormat),
 		setHeader(wire.RouteKeyHeader, "%REQ("+wire.HostHeader+")%%REQ("+wire.PathHeader+")%"),
 		addHeader(forwardedHost, "%REQ(:AUTHORITY)%"),
 	)

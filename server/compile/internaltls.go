@@ -127,12 +127,16 @@ func assumeHTTPS(m *hcmv3.HttpConnectionManager) error {
 
 // appendEarly adds to the mutations that precede routing.
 func appendEarly(m *hcmv3.HttpConnectionManager, mutations ...*mutationrulesv3.HeaderMutation) error {
+	return editEarly(m, func(early *earlyheadersv3.HeaderMutation) { early.Mutations = append(early.Mutations, mutations...) })
+}
+
+func editEarly(m *hcmv3.HttpConnectionManager, edit func(*earlyheadersv3.HeaderMutation)) error {
 	for _, e := range m.GetEarlyHeaderMutationExtensions() {
 		early := &earlyheadersv3.HeaderMutation{}
 		if err := e.GetTypedConfig().UnmarshalTo(early); err != nil {
 			return err
 		}
-		early.Mutations = append(early.Mutations, mutations...)
+		edit(early)
 		e.TypedConfig = packed(early)
 	}
 	return nil

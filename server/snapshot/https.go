@@ -47,13 +47,14 @@ func (t *Set) internalListenerOf(listener string, v httpsVariant) string {
 }
 
 func (t *Set) listenerForEnvoy(r *Resource, v httpsVariant) (outer, internal []byte, err error) {
+	body := compile.RefusingNTLM(r.Body)
 	if compile.InternalListenerOf(r.Name) == "" {
-		return r.Body, nil, nil
+		return body, nil, nil
 	}
 	if t.internalListenerOf(r.Name, v) != "" {
-		return compile.SharedForEnvoy(r.Body)
+		return compile.SharedForEnvoy(body)
 	}
-	outer, err = compile.HTTPSForEnvoy(r.Body)
+	outer, err = compile.HTTPSForEnvoy(body)
 	return outer, nil, err
 }
 
