@@ -26,7 +26,7 @@ const (
 	// PeerCertHeader holds the client's verified certificate as URL-encoded PEM, and SNIHeader the server
 	// name of the handshake, for client-cert-auth.
 	PeerCertHeader, SNIHeader = PrivateHeaderPrefix + "peer-cert", PrivateHeaderPrefix + "sni"
-	// UserHeader holds the user that htpasswd-auth has admitted, for proxy-cache.
+	// UserHeader holds the user that htpasswd-auth has admitted, for proxy-cache and chash.
 	UserHeader = PrivateHeaderPrefix + "user"
 	// PluginAnswered is the reason that logs give for the answer of a plugin.
 	PluginAnswered = "plugin_answered"

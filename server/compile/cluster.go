@@ -215,7 +215,7 @@ func (u *upstream) balance(cluster *clusterv3.Cluster, options *httpv3.HttpProto
 		cluster.LbPolicy = clusterv3.Cluster_LEAST_REQUEST
 	case "chash":
 		cluster.LbPolicy = clusterv3.Cluster_RING_HASH
-		options.HashPolicy = u.withFallback(u.hashPolicy())
+		options.HashPolicy = u.withFallback(u.withCaller(u.hashPolicy()))
 	default:
 		u.problem(resource.CodeUnsupported, "type", fmt.Sprintf("the load balancer type %q is not supported", u.GetType()), "roundrobin, least_conn or chash")
 	}

@@ -5,12 +5,14 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/musterhq/muster/internal/catalog"
+	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+
 	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
+	"github.com/musterhq/muster/wire"
 )
 
 // When a credential is removed depends on the plugins of other objects. This file finds them in the index of established.go.
@@ -90,25 +92,21 @@ func (c *routeCompiler) removeCredentials(output *plugin.Output, configs []plugi
 	})...)
 }
 
-// hashedCredentials returns Tuning.Hidden for the route's upstream.
-func (c *routeCompiler) hashedCredentials(u *musterv1.Upstream) string {
-	if u.GetType() != "chash" {
-		return ""
+// hashCaller returns the option that writes callerHash, if an upstream of the route hashes a hidden credential.
+func (c *routeCompiler) hashCaller(u *musterv1.Upstream) []*corev3.HeaderValueOption {
+	variables := hashedVariables(u)
+	if len(variables) == 0 {
+		return nil
 	}
 	c.programs = append(c.programs, plugin.Part{Name: readsPrefix + hiddenByRules})
-	variables := append(catalog.References(u.GetKey()), u.GetKey())
-	if u.GetHashOn() == "header" {
-		variables = []string{"http_" + strings.TrimPrefix(u.GetKey(), "http_")}
-	}
 	configs := pluginsOf(c.view, c.service, c.route)
-	var hidden []string
 	for _, p := range append(plugin.HiddenPlaces(configs...), placesOfRules(c.index.Root())...) {
-		hashed := slices.ContainsFunc(variables, func(v string) bool { return plugin.Canonical(v) == p.Variable() })
-		if hashed && c.plugins.WritingOf(configs, p) == plugin.NotWritten {
-			hidden = append(hidden, p.Variable())
+		if slices.Contains(variables, p.Variable()) && c.plugins.WritingOf(configs, p) == plugin.NotWritten {
+			const name = "%REQ(" + plugin.ConsumerHeader + ")%%REQ(" + wire.UserHeader + ")%"
+			return []*corev3.HeaderValueOption{headerOption(callerHash, name, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD)}
 		}
 	}
-	return strings.Join(hidden, " ")
+	return nil
 }
 
 // removeCredentialsOfRule has a global rule remove the credentials that its plugins hide. all are the plugins of all rules. An

@@ -13,7 +13,37 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
+	"github.com/musterhq/muster/wire"
 )
+
+// callerHash is the header that chash takes in place of a hidden credential, because data planes choose a node after they have
+// removed the credential. The node gets whatever is hashed, so the value is only the name of the consumer or user.
+const callerHash = wire.PrivateHeaderPrefix + "hash"
+
+// hashedVariables returns the variables in the key of chash that could hold a credential, as plugin.Canonical has them.
+func hashedVariables(u *musterv1.Upstream) (variables []string) {
+	if u.GetType() != "chash" {
+		return nil
+	}
+	names := append(catalog.References(u.GetKey()), u.GetKey())
+	if u.GetHashOn() == "header" {
+		names = []string{"http_" + strings.TrimPrefix(u.GetKey(), "http_")}
+	}
+	for _, name := range names {
+		if strings.HasPrefix(name, "http_") || strings.HasPrefix(name, "arg_") {
+			variables = append(variables, plugin.Canonical(name))
+		}
+	}
+	return variables
+}
+
+// withCaller adds the policy for callerHash. It changes no hash on routes that do not write the header.
+func (u *upstream) withCaller(policies []*routev3.RouteAction_HashPolicy) []*routev3.RouteAction_HashPolicy {
+	if len(policies) == 0 || len(hashedVariables(u.Upstream)) == 0 {
+		return policies
+	}
+	return append(policies, hashHeader(callerHash))
+}
 
 // mayLackKey reports whether chash can find nothing to hash in a request. A cookie that data planes set is never missing.
 func mayLackKey(u *musterv1.Upstream, tuning plugin.Tuning) bool {
@@ -76,9 +106,6 @@ func (u *upstream) hashVariable(name string) []*routev3.RouteAction_HashPolicy {
 	if !v.UsableIn(catalog.InHashKeys) {
 		u.problem(resource.CodeUnsupported, "key", fmt.Sprintf("Envoy cannot hash the variable %q", name), "supported variables are "+catalog.VariablesIn(catalog.InHashKeys))
 		return nil
-	}
-	if slices.Contains(strings.Fields(u.tuning.Hidden), plugin.Canonical(name)) {
-		return []*routev3.RouteAction_HashPolicy{hashHeader(plugin.ConsumerHeader)}
 	}
 	pathWithout := func(regex string) *routev3.RouteAction_HashPolicy {
 		p := hashHeader(":path")

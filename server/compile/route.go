@@ -212,7 +212,6 @@ func (c *routeCompiler) upstream(output *plugin.Output) (*musterv1.Upstream, str
 	}
 	connect := seconds(c.route.GetTimeout().GetConnect(), connectTimeout(up))
 	tuning := output.Tuning
-	tuning.Hidden = c.hashedCredentials(up)
 	if cluster != "" && connect == connectTimeout(up) && tuning == (plugin.Tuning{}) {
 		return up, cluster, nil
 	}
@@ -275,6 +274,10 @@ func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugi
 	if len(o.Attributes) > 0 {
 		tracing = &routev3.Tracing{CustomTags: o.Attributes}
 	}
+	caller, private := c.hashCaller(up), slices.Clone(o.PrivateHeaders)
+	if caller != nil { // a route removes headers before it adds any
+		private = slices.DeleteFunc(private, func(name string) bool { return name == wire.UserHeader })
+	}
 	return &routev3.Route{
 		Name:                   cmp.Or(c.route.GetName(), c.route.GetId()), // for people: logs show it
 		Tracing:                tracing,
@@ -282,8 +285,8 @@ func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugi
 		Metadata:               routeMetadata(c.service, c.route, o.Metadata),
 		TypedPerFilterConfig:   o.PerFilter,
 		RequestBodyBufferLimit: bodyBufferOf(up, o.BodyBuffer),
-		RequestHeadersToAdd:    append(retriesHeader(up), o.RequestHeaders...),
-		RequestHeadersToRemove: slices.Clone(o.PrivateHeaders),
+		RequestHeadersToAdd:    slices.Concat(retriesHeader(up), caller, o.RequestHeaders),
+		RequestHeadersToRemove: private,
 		ResponseHeadersToAdd:   o.ResponseHeaders,
 	}
 }

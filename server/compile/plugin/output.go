@@ -210,9 +210,6 @@ type Tuning struct {
 	Breaker *Breaker
 	// Cookie describes the cookie that data planes set for an upstream that hashes one. It has no name.
 	Cookie *routev3.RouteAction_HashPolicy_Cookie
-	// Hidden lists, separated by spaces, the hashed variables that hold hidden credentials. Envoy chooses a node after their
-	// removal, so the consumer's name is hashed in their place.
-	Hidden string
 }
 
 // Breaker says when a node has failed: after so many answers in a row with these statuses.
