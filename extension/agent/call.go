@@ -262,6 +262,10 @@ func (c *call) responseHeaders(resp *extension.Response, m *extprocv3.HttpHeader
 	if resp.Status != status {
 		resp.Header[":status"] = []string{strconv.Itoa(resp.Status)}
 	}
+	if !m.GetEndOfStream() && !resp.WantsBody() {
+		// While Envoy waits for this reply, a script that replaces the body overwrites the length with that of each part.
+		before.Del("Content-Length")
+	}
 	changes.HeaderMutation = mutation(before, resp.Header)
 	reply := &extprocv3.ProcessingResponse{Response: &extprocv3.ProcessingResponse_ResponseHeaders{
 		ResponseHeaders: &extprocv3.HeadersResponse{Response: changes},
