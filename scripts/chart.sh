@@ -52,9 +52,9 @@ render
 lacks envoyproxy
 has 'name: gateway' --require-revision 'path: /livez' '"--trusted-proxies="' --proxy-protocol=false
 lacks --workload GatewayClass is-default-class PodMonitor NetworkPolicy prometheus.io NET_BIND_SERVICE helm.sh/hook --max-heap --max-connections registries envFrom
-has --installation=edge.muster.default '"muster/installation":"edge.muster.default"' --keep-escaped-slashes=false
-render --namespace a-namespace-with-a-name-that-leaves-no-room-for-the-release --set groups.default.keepEscapedSlashes=true
-has --keep-escaped-slashes=true
+has --installation=edge.muster.default '"muster/installation":"edge.muster.default"' --keep-escaped-slashes=true
+render --namespace a-namespace-with-a-name-that-leaves-no-room-for-the-release --set groups.default.keepEscapedSlashes=false
+has --keep-escaped-slashes=false
 grep -qE -- '--installation=[a-z0-9-]{63}$' "$work/out" || fail "the name of an installation does not fit a label"
 render --api-versions gateway.networking.k8s.io/v1/GatewayClass
 has 'kind: GatewayClass'

@@ -47,7 +47,7 @@ func newExpression(text string) (func(*exchange, http.Header) string, error) {
 		return func(x *exchange, _ http.Header) string { return x.path[strings.LastIndexByte(x.path, '/')+1:] }, nil
 	case wire.SlashesExpression:
 		return func(x *exchange, _ http.Header) string {
-			if hasReadings.MatchString(x.path) {
+			if hasReadings(x.path) {
 				return "1"
 			}
 			return ""

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
@@ -128,7 +129,8 @@ func (g *Gateway) newFilter(config *anypb.Any, previous httpFilter) (httpFilter,
 func (g *Gateway) newHTTPFilters(list []*hcmv3.HttpFilter, previous *filterChain) ([]chainFilter, *router, error) {
 	var out []chainFilter
 	for i, hf := range list {
-		if hf.GetName() == wire.SlashesFilter { // see checkSlashes
+		// checkSlashes does the work of the first, and rateLimitFilter that of the others.
+		if name := hf.GetName(); name == wire.SlashesFilter || strings.HasSuffix(name, wire.LimitWindows) {
 			continue
 		}
 		if hf.GetConfigDiscovery() != nil {

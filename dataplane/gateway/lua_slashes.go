@@ -11,12 +11,13 @@ import (
 	"github.com/musterhq/muster/wire"
 )
 
-// This file does what the script behind wire.SlashesScript does. It runs while the request is routed, not as a filter.
+// This file does what Envoy's form of wire.SlashesScript does. It runs while the request is routed, not as a filter.
 
 var (
 	slashesHeader    = http.CanonicalHeaderKey(wire.SlashesHeader)
 	normalPathHeader = http.CanonicalHeaderKey(wire.NormalPathHeader)
-	hasReadings      = regexp.MustCompile(wire.SlashesPattern)
+	slashesPattern   = regexp.MustCompile(wire.SlashesPattern)
+	repeatedSlashes  = regexp.MustCompile(`//+`)
 	decodedSlashes   = strings.NewReplacer("%2F", "/", "%2f", "/", "%5C", "/", "%5c", "/")
 
 	ambiguousSlashes = &reply{status: http.StatusBadRequest, reason: "ambiguous_slashes"}
@@ -26,6 +27,21 @@ var (
 // slashesScript says that a route configuration has the script, and so removes its headers.
 type slashesScript struct{}
 
+// slashesMark is what the check knows of a route. It is zero for a route without a mark, and for none.
+type slashesMark struct{ route, guards, root string }
+
+func newSlashesMark(route string, mark *structpb.Struct) slashesMark {
+	if mark == nil {
+		return slashesMark{}
+	}
+	return slashesMark{route, mark.GetFields()[wire.GuardsKey].GetStringValue(), mark.GetFields()[wire.RootKey].GetStringValue()}
+}
+
+// hasReadings is wire.SlashesExpression, which every request meets.
+func hasReadings(path string) bool {
+	return strings.Contains(path, "//") || (strings.Contains(path, "%") && slashesPattern.MatchString(path))
+}
+
 // checkSlashes returns the refusal of a routed request whose path has readings, nil if it may pass.
 func (x *exchange) checkSlashes(hosts *domains) *reply {
 	if x.in.Header[slashesHeader] == nil {
@@ -34,50 +50,50 @@ func (x *exchange) checkSlashes(hosts *domains) *reply {
 	if x.routeConfig.perFilter[wire.SlashesFilter].override != (slashesScript{}) {
 		return uncheckedSlashes
 	}
-	markOfRoute := func() *structpb.Struct {
+	markOfRoute := func() slashesMark {
 		if vhost := hosts.find(x.vhostKey()); vhost != nil {
 			if r := vhost.match(x); r != nil {
-				return r.metadata[wire.SlashesFilter]
+				return newSlashesMark(r.name, r.metadata[wire.SlashesFilter])
 			}
 		}
-		return nil
+		return slashesMark{}
 	}
 	if !x.admitReadings(markOfRoute) {
 		return ambiguousSlashes
 	}
-	if x.routedPath != x.fullPath() { // it was normalized, and markOfRoute has found its route
+	if x.routedPath != x.fullPath() { // it was merged, and markOfRoute has found its route
 		x.routedPath, x.vhost = x.fullPath(), hosts.find(x.vhostKey())
 		x.route = x.vhost.match(x)
 	}
 	return nil
 }
 
-// admitReadings reports whether all readings of the path lead to its own guards, and notes them for the guards that judge
-// paths, or normalizes the path if its route demands that. markOfRoute routes the request as it is then, and returns the route's metadata under wire.SlashesFilter.
-func (x *exchange) admitReadings(markOfRoute func() *structpb.Struct) bool {
-	mark := markOfRoute().GetFields()
-	guards := mark[wire.GuardsKey].GetStringValue()
-	readings := readingsOf(x.path, mark[wire.RootKey].GetStringValue())
-	if guards == "" || readings == nil {
+// admitReadings reports whether all readings of the path lead to its own guards, and notes them for the guards that judge paths.
+// It first merges the path if that leads to another route, or if only its first slash is repeated. markOfRoute routes the request
+// as it is then.
+func (x *exchange) admitReadings(markOfRoute func() slashesMark) bool {
+	sent, mark := x.path, markOfRoute()
+	served := sent
+	if merged := repeatedSlashes.ReplaceAllLiteralString(sent, "/"); merged != sent && mark.guards != "" {
+		x.routeBy(merged)
+		if ofMerged := markOfRoute(); ofMerged != mark || merged == "/"+strings.TrimLeft(sent, "/") {
+			served, mark = merged, ofMerged
+		}
+	}
+	readings, known := readingsOf(served, mark.root)
+	admitted := known && mark.guards != "" && (len(readings) == 0 || !strings.HasPrefix(mark.guards, wire.NormalizingMark))
+	for i := 0; admitted && i < len(readings); i++ {
+		x.routeBy(readings[i])
+		admitted = markOfRoute().guards == mark.guards
+		x.in.Header.Set(wire.ReadingHeaders()[i], x.fullPath())
+	}
+	if !admitted {
+		x.routeBy(sent)
 		return false
 	}
-	sent, normal, normalizes := x.path, readings[len(readings)-1], strings.HasPrefix(guards, wire.NormalizingMark)
-	for i, reading := range readings {
-		x.routeBy(reading)
-		if markOfRoute().GetFields()[wire.GuardsKey].GetStringValue() != guards {
-			x.routeBy(sent)
-			return false
-		}
-		if !normalizes {
-			x.in.Header.Set(wire.ReadingHeaders()[i], x.fullPath())
-		}
+	if x.routeBy(served); len(readings) > 0 {
+		x.in.Header.Set(normalPathHeader, readings[len(readings)-1])
 	}
-	if normalizes {
-		delete(x.in.Header, slashesHeader)
-		return !strings.Contains(normal, "..") && !strings.Contains(normal, "./") // of which the rewrite could make a dot segment
-	}
-	x.in.Header.Set(normalPathHeader, normal)
-	x.routeBy(sent)
 	return true
 }
 
@@ -88,29 +104,28 @@ func (x *exchange) routeBy(path string) {
 	x.in.Header.Set(wire.RouteKeyHeader, x.in.Header.Get(wire.HostHeader)+path)
 }
 
-// readingsOf lists what upstreams may make of a path, the normalized path last. It returns nil if the list would not be
+// readingsOf lists what upstreams may make of a path, the normalized path last. It returns false if the list would not be
 // complete, or if an upstream may find a dot segment or a host. root is the prefix that the route replaces by a slash, if any.
-func readingsOf(path, root string) []string {
+func readingsOf(path, root string) (readings []string, known bool) {
 	decoded, merged := decodedSlashes.Replace(path), mergeSlashes(path)
 	normal, decodedLast := mergeSlashes(decoded), decodedSlashes.Replace(merged)
 	upper := strings.ToUpper(path)
 	switch {
 	case strings.Contains(path, ";"), hasDotSegment(path):
-		return nil
+		return nil, false
 	case beginsWithHost(decoded), strings.HasPrefix(decoded, root+"/") && root != "":
-		return nil
+		return nil, false
 	case strings.Contains(upper, "%5C") && (strings.Contains(upper, "%2F") || merged != path):
-		return nil
+		return nil, false
 	case decodedLast != decoded && decodedLast != normal:
-		return nil
+		return nil, false
 	}
-	var readings []string
 	for _, reading := range []string{decoded, merged, normal} {
 		if reading != path && !slices.Contains(readings, reading) {
 			readings = append(readings, reading)
 		}
 	}
-	return readings
+	return readings, true
 }
 
 // readings returns the paths that admitReadings has noted.

@@ -15,7 +15,6 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
-	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/routing"
 	"github.com/musterhq/muster/wire"
@@ -66,11 +65,11 @@ func MatchRequest(cfg routing.Config, req routing.Request) (routing.Match, error
 		match, err := newRouteMatch(conditions)
 		return err == nil && match.matches(x)
 	}
-	if x.in.Header[slashesHeader] != nil && !x.admitReadings(func() *structpb.Struct { return x.tracedMark(cfg.VirtualHosts) }) {
+	if x.in.Header[slashesHeader] != nil && !x.admitReadings(func() slashesMark { return x.tracedMark(cfg.VirtualHosts) }) {
 		m.AmbiguousSlashes = true
 		return m, nil
 	}
-	m.Path = x.path // which admitReadings may have normalized
+	m.Path = x.path // which admitReadings may have merged
 	var vhost []byte
 	if m.VirtualHost, vhost, err = findVirtualHost(cfg.VirtualHosts, x.vhostKey()); err != nil {
 		return m, err
@@ -81,17 +80,17 @@ func MatchRequest(cfg routing.Config, req routing.Request) (routing.Match, error
 	return m, nil
 }
 
-// tracedMark returns the metadata under wire.SlashesFilter of the request's route, nil if it finds none.
-func (x *exchange) tracedMark(hosts iter.Seq2[string, []byte]) *structpb.Struct {
+// tracedMark returns the mark of the request's route.
+func (x *exchange) tracedMark(hosts iter.Seq2[string, []byte]) slashesMark {
 	_, vhost, err := findVirtualHost(hosts, x.vhostKey())
 	if err != nil {
-		return nil
+		return slashesMark{}
 	}
 	routes, err := x.matchingRoutes(vhost)
 	if err != nil || len(routes) == 0 {
-		return nil
+		return slashesMark{}
 	}
-	return routes[0].GetMetadata().GetFilterMetadata()[wire.SlashesFilter]
+	return newSlashesMark(routes[0].GetName(), routes[0].GetMetadata().GetFilterMetadata()[wire.SlashesFilter])
 }
 
 // routingListener compiles a listener without its HTTP filters, logs and tracer, which start tasks, and without

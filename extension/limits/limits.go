@@ -25,6 +25,7 @@ type limits struct {
 	clients  redisClients
 	ends     background
 	running  running
+	windows  windows
 	requests *prometheus.CounterVec
 }
 
@@ -33,7 +34,7 @@ func Plugins(h *extension.Host) []extension.Plugin {
 	all := &limits{host: h, leases: newLeases(h), ends: make(background, maxBackground), requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "muster_limit_requests_total", Help: "Requests checked by shared limits, by result: passed, refused, or failed because Redis was unavailable.",
 	}, []string{"plugin", "policy", "result"})}
-	all.running.of = map[[16]byte]int64{}
+	all.running.of, all.windows.of = map[[16]byte]int64{}, map[counterID]*counter{}
 	h.Metrics.MustRegister(all.requests)
 	return []extension.Plugin{
 		{Name: limitConn, New: all.reader(limitConn), Run: func(ctx context.Context) {
@@ -42,6 +43,7 @@ func Plugins(h *extension.Host) []extension.Plugin {
 		}},
 		{Name: limitCount, New: all.reader(limitCount), Run: all.leases.run},
 		{Name: limitReq, New: all.reader(limitReq)},
+		{Name: wire.LimitWindows, Step: func(id string) extension.Step { return windowsStep{all, id} }},
 		{Name: wire.ConsumerLimit, New: func(_ string, config []byte) (any, error) {
 			c := &consumerLimit{all: all}
 			return c, json.Unmarshal(config, &c.id)
@@ -56,8 +58,10 @@ func (all *limits) reader(plugin string) func(string, []byte) (any, error) {
 			return nil, err
 		}
 		switch l.Policy {
-		case wire.PolicyLocal: // of limit-conn: data planes keep the other local limits themselves
-			l.store = runningStore{&all.running, l.Conn + int64(l.Burst)}
+		case wire.PolicyLocal: // no limit-req has it here
+			if l.store = (runningStore{&all.running, l.Conn + int64(l.Burst)}); plugin == limitCount {
+				l.store = all.windows.store(l.Counters)
+			}
 		case wire.PolicyGroup:
 			l.store = all.leases.store(plugin, &l.Limit)
 		case wire.PolicyRedis, wire.PolicyCluster, wire.PolicySentinel:

@@ -74,10 +74,7 @@ func (l *limit) Request(ctx context.Context, r *extension.Request) *extension.Re
 	}
 	if !lowest.passed {
 		l.record("refused")
-		if l.RejectedText == "" {
-			return extension.Text(l.RejectedCode, "")
-		}
-		return extension.JSON(l.RejectedCode, "error_msg", l.RejectedText)
+		return l.refusal()
 	}
 	l.record("passed")
 	if l.plugin == limitReq && !l.NoDelay && lowest.wait > 0 {
@@ -86,6 +83,16 @@ func (l *limit) Request(ctx context.Context, r *extension.Request) *extension.Re
 		<-turn.Done()
 	}
 	return nil
+}
+
+func (l *limit) refusal() *extension.Response {
+	switch {
+	case l.RejectedText != "":
+		return extension.JSON(l.RejectedCode, "error_msg", l.RejectedText)
+	case l.plugin == limitCount && l.Policy == wire.PolicyLocal:
+		return extension.Text(l.RejectedCode, "local_rate_limited") // as the data planes' own filters say
+	}
+	return extension.Text(l.RejectedCode, "")
 }
 
 func (l *limit) keyOf(c *wire.LimitCounter, r *extension.Request) key {

@@ -440,12 +440,15 @@ func TestLeader_WritesOnlyTheSettingsThatItIsGiven(t *testing.T) {
 func TestLeader_KeepsEscapedSlashes(t *testing.T) {
 	r := newRig(t, Config{KeepEscapedSlashes: new(true), ProxyProtocol: new(true), TrustedProxies: &musterv1.TrustedProxies{Addresses: []string{"10.0.0.0/8"}}})
 	r.check(r.round(t.Context(), true))
-	if s := r.server.resources[resource.SettingsKey()].GetSettings(); !s.GetKeepEscapedSlashes() || !s.GetProxyProtocol() {
+	if s := r.server.resources[resource.SettingsKey()].GetSettings(); s.KeepEscapedSlashes != nil || !s.GetProxyProtocol() {
 		t.Errorf("the settings are %v", s)
 	}
 	off := Config{KeepEscapedSlashes: new(false)}.settings(r.server.resources[resource.SettingsKey()].GetSettings())
-	if off.GetSettings().KeepEscapedSlashes != nil {
+	if resource.KeepsSlashes(off.GetSettings()) {
 		t.Errorf("turned off, the settings are %v", off)
+	}
+	if on := (Config{KeepEscapedSlashes: new(true)}).settings(off.GetSettings()); !resource.KeepsSlashes(on.GetSettings()) {
+		t.Errorf("turned on again, the settings are %v", on)
 	}
 }
 
@@ -453,6 +456,7 @@ func TestLeader_RefusedEscapedSlashesHoldUpNoOtherSetting(t *testing.T) {
 	r := newRig(t, Config{KeepEscapedSlashes: new(true), ProxyProtocol: new(true), TrustedProxies: &musterv1.TrustedProxies{Addresses: []string{"10.0.0.0/8"}}})
 	var log strings.Builder
 	r.group.log = slog.New(slog.NewTextHandler(&log, nil))
+	r.server.resources[resource.SettingsKey()] = Config{KeepEscapedSlashes: new(false)}.settings(nil)
 	r.server.refuses = func(put *musterv1.Resource) string {
 		return map[bool]string{true: "settings.keep_escaped_slashes"}[put.GetSettings().GetKeepEscapedSlashes()]
 	}

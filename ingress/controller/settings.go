@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/resource"
 )
 
 // settings returns a group's settings, which may be nil, with those that the configuration replaces.
@@ -27,11 +28,8 @@ func (cfg Config) settings(stored *musterv1.Settings) *musterv1.Resource {
 	if cfg.ProxyProtocol != nil && *cfg.ProxyProtocol != s.GetProxyProtocol() { // a needless change would drain connections
 		s.ProxyProtocol = cfg.ProxyProtocol
 	}
-	if cfg.KeepEscapedSlashes != nil && *cfg.KeepEscapedSlashes != s.GetKeepEscapedSlashes() {
-		s.KeepEscapedSlashes = nil
-		if *cfg.KeepEscapedSlashes {
-			s.KeepEscapedSlashes = cfg.KeepEscapedSlashes
-		}
+	if cfg.KeepEscapedSlashes != nil && *cfg.KeepEscapedSlashes != resource.KeepsSlashes(s) {
+		s.KeepEscapedSlashes = cfg.KeepEscapedSlashes
 	}
 	return &musterv1.Resource{Kind: &musterv1.Resource_Settings{Settings: s}}
 }

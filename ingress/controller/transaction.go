@@ -115,7 +115,7 @@ func (tx *transaction) offer(key resource.Key) (r *musterv1.Resource, keep bool)
 		return r, false
 	case refused == 1 && tx.refusals[key][0].field == "settings.keep_escaped_slashes" && r != nil: // an owner's guard forbids it, but not the other settings
 		r = proto.CloneOf(r)
-		r.GetSettings().KeepEscapedSlashes = nil
+		r.GetSettings().KeepEscapedSlashes = new(false)
 		return r, false
 	case refused == 1 && r.GetListener() != nil: // the hosts with valid certificates are served
 		r = proto.CloneOf(r)

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
@@ -53,6 +54,20 @@ func (t *txn) anonymousChanged() {
 			if string(p.config) != strconv.FormatBool(t.consumers[username]) {
 				t.object(p.origin)
 			}
+		}
+	}
+}
+
+// isAnonymous reports whether an object names a consumer as its anonymous_consumer.
+func (t *txn) isAnonymous(username string) bool {
+	return holds(t.parts.Root(), "\x00"+anonymousUsers(username)+"\x00")
+}
+
+// recountAnonymous compiles the consumers that may have become anonymous ones, or ceased to be. Their limits depend on that.
+func (t *txn) recountAnonymous() {
+	for _, name := range slices.Sorted(maps.Keys(t.stale)) {
+		if username, is := strings.CutPrefix(name, anonymousUsers("")); is {
+			t.consumer(resource.Key{Kind: musterv1.Kind_KIND_CONSUMER, ID: username})
 		}
 	}
 }

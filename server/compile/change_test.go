@@ -50,7 +50,11 @@ func TestNext_SendsOnlyWhatChanged(t *testing.T) {
 	retries := one.service(7, 9) // as it then is
 	retries.GetService().Upstream.Retries = proto.Int32(1)
 	fresh := one.group(n + 1)
-	const mark = 35 // the bytes of a route's mark, without a digest
+	const (
+		mark    = 40   // the bytes of a route's mark, without a digest
+		slashes = 3400 // those of the script that checks slashes, and of its headers
+		windows = 450  // those of a limit's step and configuration for agents
+	)
 	for _, c := range []struct {
 		change string
 		put    []*musterv1.Resource
@@ -59,23 +63,23 @@ func TestNext_SendsOnlyWhatChanged(t *testing.T) {
 		most   int // bytes
 	}{
 		{"nothing", []*musterv1.Resource{one.route(7, 0)}, nil, nil, 0},
-		{"a route's timeout", []*musterv1.Resource{one.route(7, 9)}, nil, []string{"+VirtualHost muster/api.example.com|svc7"}, 300 + mark},
+		{"a route's timeout", []*musterv1.Resource{one.route(7, 9)}, nil, []string{"+VirtualHost muster/api.example.com|svc7"}, 300 + 2*mark},
 		{"a node", []*musterv1.Resource{one.service(7, 9)}, nil, []string{"+ClusterLoadAssignment service/s7"}, 60},
-		{"an upstream's retries", []*musterv1.Resource{retries}, nil, []string{"+VirtualHost muster/api.example.com|svc7"}, 400},
-		{"a limit", []*musterv1.Resource{route}, nil, []string{"+TypedExtensionConfig limits/01", "+VirtualHost muster/api.example.com|svc7"}, 800 + 2*mark},
-		{"the limit away", []*musterv1.Resource{one.route(7, 0)}, nil, []string{"+TypedExtensionConfig limits/01", "+VirtualHost muster/api.example.com|svc7"}, 500 + mark},
+		{"an upstream's retries", []*musterv1.Resource{retries}, nil, []string{"+VirtualHost muster/api.example.com|svc7"}, 400 + mark},
+		{"a limit", []*musterv1.Resource{route}, nil, []string{"+TypedExtensionConfig limits/01", "+VirtualHost muster/api.example.com|svc7", "+Secret secret/extension/limit-count/windows/route/r7"}, 800 + 3*mark + windows},
+		{"the limit away", []*musterv1.Resource{one.route(7, 0)}, nil, []string{"+TypedExtensionConfig limits/01", "+VirtualHost muster/api.example.com|svc7", "-Secret secret/extension/limit-count/windows/route/r7"}, 500 + 2*mark},
 		{"a consumer", []*musterv1.Resource{consumer(t, "bob")}, nil, []string{"+TypedExtensionConfig key-auth", "+TypedExtensionConfig global.key-auth", "+TypedExtensionConfig few-keys"}, 3800},
 		{"a rotated certificate", []*musterv1.Resource{certificate("one", "c2")}, nil, []string{"+Secret ssl/one"}, 60},
-		{"a certificate", []*musterv1.Resource{certificate("two", "c1")}, nil, []string{"+Secret ssl/two", "+Listener https"}, 29000}, // the chain of filters grows with each plugin
-		{"a global rule", []*musterv1.Resource{rule(t, "ip-restriction", map[string]any{"blacklist": []any{"192.0.2.1"}})}, nil, []string{"+RouteConfiguration muster"}, 2600},
-		{"a global rule that asks for keys", []*musterv1.Resource{rule(t, "key-auth", nil)}, nil, []string{"+RouteConfiguration muster"}, 3600},
+		{"a certificate", []*musterv1.Resource{certificate("two", "c1")}, nil, []string{"+Secret ssl/two", "+Listener https"}, 31000}, // the chain of filters grows with each plugin
+		{"a global rule", []*musterv1.Resource{rule(t, "ip-restriction", map[string]any{"blacklist": []any{"192.0.2.1"}})}, nil, []string{"+RouteConfiguration muster"}, 2600 + slashes},
+		{"a global rule that asks for keys", []*musterv1.Resource{rule(t, "key-auth", nil)}, nil, []string{"+RouteConfiguration muster"}, 3600 + slashes},
 		{"the first logger", []*musterv1.Resource{rule(t, "http-logger", map[string]any{"uri": "http://a"})}, nil, []string{
 			"+Secret secret/extension/http-logger/global_rule/http-logger", "+TypedExtensionConfig muster.logs", "+RouteConfiguration muster",
-		}, 6100},
+		}, 6100 + slashes},
 		{"a logger's store and format", []*musterv1.Resource{rule(t, "http-logger", map[string]any{"uri": "http://b", "log_format": map[string]any{"a": "$http_a"}})}, nil, []string{
 			"+Secret secret/extension/http-logger/global_rule/http-logger",
 		}, 500},
-		{"a plugin in Go", []*musterv1.Resource{rule(t, "hmac-auth", nil)}, nil, []string{"+RouteConfiguration muster", "+Secret secret/extension/hmac-auth/global_rule/hmac-auth"}, 5000},
+		{"a plugin in Go", []*musterv1.Resource{rule(t, "hmac-auth", nil)}, nil, []string{"+RouteConfiguration muster", "+Secret secret/extension/hmac-auth/global_rule/hmac-auth"}, 5000 + slashes},
 		{"a field of it", []*musterv1.Resource{rule(t, "hmac-auth", map[string]any{"realm": "r"})}, nil, []string{"+Secret secret/extension/hmac-auth/global_rule/hmac-auth"}, 300},
 		{"a service and its route", []*musterv1.Resource{fresh[n], fresh[2*n+1]}, nil, []string{
 			"+Cluster service/s2000", "+ClusterLoadAssignment service/s2000", "+VirtualHost muster/api.example.com|svc2000",

@@ -13,11 +13,12 @@ import (
 
 // This file closes the routes in which two revisions of an encoded virtual host differ. See "Between two revisions" in server/xds/DESIGN.md.
 
-// Field numbers of Envoy's Route and Metadata, and of an entry of a map.
+// Field numbers of Envoy's Route and Metadata, of a Struct, and of an entry of a map.
 const (
 	routeMetadataField  protowire.Number = 4
 	routePerFilterField protowire.Number = 13
 	filterMetadataField protowire.Number = 1
+	structFieldsField   protowire.Number = 1
 	entryKeyField       protowire.Number = 1
 	entryValueField     protowire.Number = 2
 )
@@ -47,7 +48,9 @@ func (r encodedRoute) guards() (mark, inline []byte) {
 	inline = slices.Concat(valuesOf(r.body, routePerFilterField)...)
 	for _, entry := range valuesOf(slices.Concat(valuesOf(r.body, routeMetadataField)...), filterMetadataField) {
 		if string(slices.Concat(valuesOf(entry, entryKeyField)...)) == wire.SlashesFilter {
-			mark = slices.Concat(valuesOf(entry, entryValueField)...)
+			mark = withoutField(slices.Concat(valuesOf(entry, entryValueField)...), structFieldsField, func(field []byte) bool {
+				return string(slices.Concat(valuesOf(field, entryKeyField)...)) == wire.FiltersKey // other plugins than guards change it too
+			})
 		} else {
 			inline = append(inline, entry...)
 		}

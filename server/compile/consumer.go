@@ -43,12 +43,15 @@ func (t *txn) consumerParts(key resource.Key) ([]plugin.Part, resource.Problems)
 			}
 		}
 	}
+	if i := slices.IndexFunc(plugins, plugin.Configured.CountsByConsumer); i >= 0 && t.isAnonymous(key.ID) {
+		plugins[i] = plugins[i].ByAddress(key)
+	}
 	parts, problems := t.identify(key, c.GetUsername(), c.GetLabels()["custom_id"], plugins)
 	if t.decidesByRewrite(plugins) {
 		parts = append(parts, plugin.Part{Name: setsPart(key.Kind, inspectedByConsumer), Unique: key.ID, Config: []byte(key.ID + " " + proxyRewrite)})
 	}
 	skipped, conflicts := t.checkGroupsRewrite(key, plugins)
-	parts, problems = slices.Concat(parts, skipped, t.limitEntries(key, plugins)), append(problems, conflicts...)
+	parts, problems = slices.Concat(parts, skipped, t.limitEntries(key, plugins), replacingLimits(plugins)), append(problems, conflicts...)
 	if c.GetGroupId() != "" {
 		parts = append(parts, plugin.InGroup(c.GetUsername(), c.GetGroupId()))
 	}

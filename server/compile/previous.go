@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"bytes"
 	"encoding/json"
 	"maps"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/musterhq/muster/internal/assignment"
 	"github.com/musterhq/muster/internal/discovery"
 	"github.com/musterhq/muster/internal/release"
+	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
 )
@@ -32,6 +34,17 @@ func withRules(config assignment.Config) []byte {
 	config.Rules = discovery.RulesOf(config.Type)
 	text, _ := json.Marshal(config) // it has only strings, numbers and booleans
 	return text
+}
+
+// NormalizingRoutes returns the routes that refuse a path with readings because of their rewrite. Release 0.7 normalizes the path.
+func (c *Compiled) NormalizingRoutes() (routes []resource.Key) {
+	c.routes.Root().Walk(func(_ []byte, r placedRoute) bool {
+		if i := slices.IndexFunc(r.placements, func(p *placement) bool { return bytes.Contains(p.body, []byte(wire.NormalizingMark)) }); i >= 0 {
+			routes = append(routes, r.placements[i].route)
+		}
+		return false
+	})
+	return routes
 }
 
 // oldScriptsMark is among the headers that a route configuration removes if it has old scripts, and Envoys can run it with the current ones.

@@ -111,7 +111,7 @@ func (c *routeCompiler) compile(conditions *conditions) compiledRoute {
 	c.warnings = append(c.warnings, all.Warnings...)
 	brought, problems := clustersOf(all, c.meter, c.key, c.hostsOf(c.key))
 	c.problems = append(c.problems, problems...)
-	reads := slices.Concat(c.checkConditions(configs), c.checkForwarded(configs), c.checkRewrites(configs), c.checkRenaming(configs), c.checkCombinations(configs, all), c.checkCode(configs))
+	reads := slices.Concat(c.checkConditions(configs), c.checkForwarded(configs), c.checkRewrites(configs), c.checkRenaming(configs), c.checkCombinations(configs, all), c.checkCode(configs), c.replaceableLimits(configs))
 	c.checkComparisons(configs)
 	if c.failed() {
 		return compiledRoute{}
@@ -441,6 +441,7 @@ func (c *routeCompiler) placed(hosts []string, p pattern, priority int64, condit
 		service = resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: c.service.GetId()}
 	}
 	routes = c.spelled(routes)
+	c.markFilters(routes)
 	body := encodedRoutes(routes...)
 	if c.rejected == nil {
 		c.rejected = c.acceptance.routes(routes, body)

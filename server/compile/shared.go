@@ -73,8 +73,9 @@ func (t *txn) compileShared() {
 		}
 		t.streamListeners(listeners, taken)
 	}
+	t.recountAnonymous()
 	t.compileParts()
-	t.warnOfCounters()
+	t.warnOfReplacedLimits()
 }
 
 // globalRules compiles all global rules into the route configuration, and the responses to challenges, which pass none.
@@ -139,7 +140,7 @@ func (t *txn) globalRules() {
 			toUpstream = append(toUpstream, headerOption(realIP, wire.RealClientFormat, corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD))
 		}
 	}
-	private = append(private, wire.RouteKeyHeader, wire.BasicHeader, wire.UnclearKeyHeader, t.guardsMarkHeader(outputs, perFilter))
+	private = append(private, wire.RouteKeyHeader, wire.BasicHeader, wire.UnclearKeyHeader, wire.WindowedHeader, t.guardsMarkHeader(outputs, perFilter))
 	private = append(private, plugin.RemovalNotes()...)
 	perFilter[wire.AllLimits] = packed(&routev3.FilterConfig{Disabled: true})
 	if t.keepsSlashes {

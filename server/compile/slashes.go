@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -55,8 +56,8 @@ func checksSlashes(filters []*hcmv3.HttpFilter) bool {
 }
 
 // markForwarding marks a route whose match and rewrite are set. If the rewrite could treat the readings of a path differently,
-// they must all lead to this route, which gets the normalized one. Only these rewrites cannot: a constant path, whole segments
-// in place of the prefix, and the rewrite of an original path, which the gateway checks.
+// the route takes no such path. Only these rewrites cannot: a constant path, whole segments in place of the prefix, and the rewrite
+// of an original path, which the gateway checks.
 func (c *routeCompiler) markForwarding(route *routev3.Route, o *plugin.Output, rewrite plugin.Rewrite) {
 	mark, normalizes := map[string]string{wire.GuardsKey: o.GuardsDigest()}, rewrite.Computed || rewrite.ByCode
 	from, to := route.GetMatch().GetPrefix(), route.GetRoute().GetPrefixRewrite()
@@ -88,6 +89,27 @@ func (c *routeCompiler) markPreflights(route *routev3.Route) *routev3.Route {
 		setSlashesMark(route, map[string]string{wire.GuardsKey: markPreflight})
 	}
 	return route
+}
+
+// markFilters adds wire.FiltersKey to the marks of routes that are complete.
+func (c *routeCompiler) markFilters(routes []*routev3.Route) {
+	if !c.plugins.KeepsSlashes() {
+		return
+	}
+	for _, route := range routes {
+		mark := route.GetMetadata().GetFilterMetadata()[wire.SlashesFilter].GetFields()
+		upgrades := len(route.GetRoute().GetUpgradeConfigs()) > 0 // the first route decides that too
+		if mark == nil || (len(route.GetTypedPerFilterConfig()) == 0 && !upgrades) {
+			continue
+		}
+		digest := plugin.FiltersDigest(route.GetTypedPerFilterConfig())
+		if upgrades {
+			digest += "+"
+		}
+		mark = maps.Clone(mark) // routes may share it
+		mark[wire.FiltersKey] = structpb.NewStringValue(digest)
+		setRouteMetadata(route, wire.SlashesFilter, &structpb.Struct{Fields: mark})
+	}
 }
 
 func setSlashesMark(route *routev3.Route, mark map[string]string) {

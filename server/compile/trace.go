@@ -74,6 +74,10 @@ func (c *Compiled) Trace(v state.View, req routing.Request, matcher routing.Matc
 	if strings.ContainsFunc(req.Target, func(r rune) bool { return r > unicode.MaxASCII }) {
 		t.note("The URL has unescaped non-ASCII characters. Over HTTP/1.1, Envoy responds with 400 unless the client escapes them.")
 	}
+	path, _, _ := strings.Cut(req.Target, "?")
+	if t.plugins().KeepsSlashes() && strings.Contains(path, "//") && (t.match.AmbiguousSlashes || !strings.Contains(t.match.Path, "//")) {
+		t.note("On Envoy the status may be another: it redirects to the merged path with 308 if that path's route has other plugins than the one for the path as sent.")
+	}
 	switch {
 	case t.match.NoChain && req.ServerName == "":
 		t.reject(0, "the TLS handshake fails: an IP address is not sent as a server name, and the listener has no default certificate")

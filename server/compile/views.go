@@ -50,15 +50,17 @@ func SotWRouteConfiguration(rds []byte, vhosts iter.Seq[[]byte]) ([]byte, error)
 	return out, nil
 }
 
-// RememberingTokens returns a route configuration for Envoys whose scripts remember verified tokens, and whether it differs
-// from body.
-func RememberingTokens(body []byte) ([]byte, bool) {
+// WithEnvoysScripts returns a route configuration with the scripts that only Envoys get, and whether it differs from body.
+func WithEnvoysScripts(body []byte) ([]byte, bool) {
 	config := &routev3.RouteConfiguration{}
-	if proto.Unmarshal(body, config) != nil || !plugin.RememberTokens(config.GetTypedPerFilterConfig()) {
+	if proto.Unmarshal(body, config) != nil || !plugin.UseEnvoysScripts(config.GetTypedPerFilterConfig()) {
 		return body, false
 	}
 	return marshal(config), true
 }
+
+// CallingAgent returns the form of an extension config for which [plugin.IsWindowsFilter] holds that the Envoy of an agent gets.
+func CallingAgent(name string) []byte { return extension(name, plugin.WindowsCall(), nil).Body }
 
 // ListenOptions says where one data plane listens. Zero fields change nothing.
 type ListenOptions struct {

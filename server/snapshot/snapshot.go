@@ -72,6 +72,8 @@ type View struct {
 	Roots string
 	// Envoy: the client is an Envoy, which gets rules that embedded gateways reject.
 	Envoy bool
+	// Agent: the Envoy is served by its agent, which counts its local limits.
+	Agent bool
 	// InternalTLS: the Envoy can forward connections to an internal listener, and its bootstrap has wire.InternalTLSCluster.
 	InternalTLS bool
 	// ShardedChains and UnshardedChains: the Envoy has filter chains with, and without, shards of limits.

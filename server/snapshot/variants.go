@@ -10,6 +10,7 @@ import (
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/server/compile"
+	"github.com/musterhq/muster/server/compile/plugin"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -21,7 +22,7 @@ const maxVariants = 64
 // elsewhere, have other files, or do not use ADS.
 type variants struct {
 	mu   sync.Mutex
-	sets map[any]*Set // by compile.ListenOptions, compile.Sources, envoyVariant, httpsVariant, indexedVariant, limitsVariant, markedVariant, trafficVariant and file of roots
+	sets map[any]*Set // by compile.ListenOptions, compile.Sources, agentVariant, envoyVariant, httpsVariant, indexedVariant, limitsVariant, markedVariant, trafficVariant and file of roots
 	// newest is the result of Set.Newest; nil before the first call.
 	newest []*Resource
 	// crossings are results of Set.crossing.
@@ -77,15 +78,34 @@ type envoyVariant struct{}
 
 // forEnvoy returns the set of extension configs for Envoys.
 func (t *Set) forEnvoy(view View) *Set {
-	return t.replacedForEnvoy(compile.ClientCertificates, compile.ClientCertificatesForEnvoy).withUnshardedLimits(view)
+	set := t.replacedForEnvoy(compile.ClientCertificates, compile.ClientCertificatesForEnvoy).withUnshardedLimits(view)
+	if view.Agent {
+		return set.callingAgent()
+	}
+	return set
+}
+
+// agentVariant is the key of the result of callingAgent.
+type agentVariant struct{}
+
+// callingAgent returns the set of extension configs in which local limits are counted by the agent.
+func (t *Set) callingAgent() *Set {
+	return t.variants.get(agentVariant{}, func() *Set {
+		return t.derive(t.version, func(r *Resource) ([]byte, uint64) {
+			if plugin.IsWindowsFilter(r.Name) {
+				return compile.CallingAgent(r.Name), r.Rev
+			}
+			return r.Body, r.Rev
+		})
+	})
 }
 
 // withEnvoysScripts returns the set of route configurations for Envoys.
 func (t *Set) withEnvoysScripts() *Set {
 	return t.replacedForEnvoy(compile.RouteConfig, func(compiled []byte) ([]byte, bool) {
 		body, current := compile.RouteConfigurationForEnvoy(compiled)
-		body, remembering := compile.RememberingTokens(body)
-		return body, current || remembering
+		body, replaced := compile.WithEnvoysScripts(body)
+		return body, current || replaced
 	})
 }
 

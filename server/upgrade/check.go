@@ -16,7 +16,7 @@ import (
 type Compilations map[state.View]*compile.Compiled
 
 // Check returns what this release would change for a group, on either side of its rollout. Those changes that block come first.
-// It compiles only groups below [state.GroupLevel].
+// It compiles only groups below [state.GroupLevel], and those with keep_escaped_slashes: true.
 func Check(g *state.Group, compiled Compilations) Changes {
 	return CheckSince(state.View{}, g, compiled)
 }
@@ -34,7 +34,7 @@ func CheckSince(checked state.View, g *state.Group, compiled Compilations) Chang
 	if g.Meta().GetTemplate() != "" { // it has no traffic, and the label would change which new groups it applies to
 		return l.blocking
 	}
-	return slices.Concat(l.blocking, ofGroup(g), l.acceptable, ofDefaults(checked, g))
+	return slices.Concat(l.blocking, ofGroup(g), l.acceptable, ofDefaults(checked, g), ofSlashes(g.View(), compiled[g.View()]))
 }
 
 // Marked reports whether the leader has marked a group as upgraded to this release.

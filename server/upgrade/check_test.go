@@ -78,6 +78,7 @@ func TestCheck(t *testing.T) {
 		"a template":                          {3, "platform", commits{puts(t, secondKey)}, nil},
 		"a template with a change that leaks": {3, "platform", commits{puts(t, mask)}, []string{"!route/r gets a response's body in parts"}},
 	} {
+		c.commits[0].Changes = append(c.commits[0].Changes, puts(t, "settings: {keep_escaped_slashes: false}").Changes...)
 		for _, label := range []string{"", "0.7", "0.8"} {
 			g := stored(t, &musterv1.Group{Level: c.level, Template: c.template, Labels: map[string]string{upgrade.Label: label}}, c.commits...)
 			changes := upgrade.Check(g, nil)

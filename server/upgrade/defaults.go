@@ -35,6 +35,7 @@ var changedDefaults = []func(*musterv1.Resource) []omission{
 	unverifiedUpstreams,
 	unverifiedServices,
 	unverifiedHandshakes,
+	quotasByAddress,
 }
 
 // ofDefaults returns the omissions on both sides of a group's rollout, except in the objects of the view checked.

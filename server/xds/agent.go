@@ -33,7 +33,7 @@ func envoyWarnings(n *corev3.Node, c session.Client, feed Feed, paced *atomic.Bo
 			warnings = append(warnings, node.PacedCertificates)
 		}
 		if alone {
-			warnings = append(warnings, needAgent(s)...)
+			warnings = slices.Concat(warnings, needAgent(s), countedInBuckets(s))
 		}
 		return append(warnings, needGateway(s)...)
 	}
@@ -43,12 +43,12 @@ func envoyWarnings(n *corev3.Node, c session.Client, feed Feed, paced *atomic.Bo
 func needAgent(s *snapshot.Snapshot) []string {
 	named := listSecrets(s, wire.ExtensionSecrets, func(name string, origins []resource.Key) string {
 		plugin, object, _ := strings.Cut(name, "/")
-		switch plugin {
-		case wire.ConsumerLimit, codeconfig.Sources:
+		switch {
+		case plugin == wire.ConsumerLimit, plugin == codeconfig.Sources, strings.HasPrefix(object, wire.WindowsID):
 			return "" // local limits and unused code have these, too
-		case codeconfig.Programs:
+		case plugin == codeconfig.Programs:
 			plugin = "Lua code"
-		case discovery.Plugin:
+		case plugin == discovery.Plugin:
 			object = path.Dir(object) // a hash follows the cluster's name
 		}
 		if len(origins) > 0 { // a relay knows none
@@ -60,6 +60,15 @@ func needAgent(s *snapshot.Snapshot) []string {
 		return nil
 	}
 	return []string{"no agent runs " + named + "; see " + manual.URL("docs/operate/agent-plugins.md")}
+}
+
+// countedInBuckets returns the warning for an Envoy without an agent, if any limit has fixed windows.
+func countedInBuckets(s *snapshot.Snapshot) []string {
+	named := listSecrets(s, wire.ExtensionSecrets+wire.LimitFilter+"/"+wire.WindowsID, func(object string, _ []resource.Key) string { return object })
+	if named == "" {
+		return nil
+	}
+	return []string{"without an agent, each listener admits up to twice the limit-count of " + named + "; see " + manual.URL("docs/reference/rate-limits.md")}
 }
 
 // needGateway returns the warning for an Envoy, if any object forwards original paths.

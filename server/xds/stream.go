@@ -217,7 +217,7 @@ func (st *stream) begin(b []byte) error {
 	}
 	c.OnlyType = st.only
 	if agent, is := st.srv.cfg.Observer.(agentObserver); is {
-		c.AgentAt = agent.LastTarget()
+		c.AgentAt, c.View.Agent = agent.LastTarget(), c.View.Envoy
 	}
 	labels, err := labelsOf(node)
 	if err != nil {

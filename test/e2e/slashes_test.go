@@ -13,7 +13,7 @@ import (
 	"github.com/musterhq/muster/test/e2e/internal/rawhttp"
 )
 
-const slashRoutes = keptSlashes + `
+const slashRoutes = `
 upstreams: [{id: u, nodes: {"ADDRESS": 1}}]
 routes:
 - {id: site, uri: /*, upstream_id: u}
@@ -30,7 +30,7 @@ var (
 	pathParameters       = regexp.MustCompile(`;[^/]*`)
 )
 
-// TestBehaviour_SlashSpellings sends random paths without a key to a group with keep_escaped_slashes. No upstream may find a
+// TestBehaviour_SlashSpellings sends random paths without a key. No upstream may find a
 // guarded path or a dot segment in what it gets, and all data planes must forward the same.
 func TestBehaviour_SlashSpellings(t *testing.T) {
 	t.Parallel()
@@ -50,7 +50,7 @@ func TestBehaviour_SlashSpellings(t *testing.T) {
 			}
 		}
 		checkReadings(t, l.planes[0].name+": "+path, got)
-		if got != "" && got != path && !strings.ContainsAny(path, `.\`) && !strings.Contains(path, "%2e") {
+		if got != "" && got != path && got != repeatedSlashes.ReplaceAllString(path, "/") && !strings.ContainsAny(path, `.\`) && !strings.Contains(path, "%2e") {
 			t.Errorf("%s arrives as %s", path, got)
 		}
 		if strings.Contains(got, "//") || strings.Contains(got, "%2F") {
@@ -115,7 +115,8 @@ func startTargetEcho(t *testing.T) string {
 	return listener.Addr().String()
 }
 
-// forwardedPath returns what the upstream gets of a path, "" if the data plane responds with 400 or 401.
+// forwardedPath returns what the upstream gets of a path, "" if the data plane responds with 400 or 401. It follows
+// a redirect to the merged path.
 func forwardedPath(t *testing.T, addr, path string) string {
 	t.Helper()
 	s, hangUp, err := rawhttp.Dial(addr, rawhttp.Protocol{}, time.Now().Add(ackTimeout))
@@ -131,6 +132,9 @@ func forwardedPath(t *testing.T, addr, path string) string {
 	for _, field := range response.Fields {
 		if strings.EqualFold(field.Name, targetHeader) {
 			return field.Value
+		}
+		if strings.EqualFold(field.Name, "location") && field.Value != path {
+			return forwardedPath(t, addr, field.Value)
 		}
 	}
 	if response.Status != http.StatusBadRequest && response.Status != http.StatusUnauthorized {

@@ -32,16 +32,16 @@ func TestBehaviour_HostSpellings(t *testing.T) {
 	l.checkAll(t)
 }
 
-// TestBehaviour_HostSpellingsWithKeptSlashes repeats that in a group with keep_escaped_slashes.
-func TestBehaviour_HostSpellingsWithKeptSlashes(t *testing.T) {
+// TestBehaviour_HostSpellingsWithMergedSlashes repeats that in a group without keep_escaped_slashes.
+func TestBehaviour_HostSpellingsWithMergedSlashes(t *testing.T) {
 	t.Parallel()
 	l := newSpellingLab(t)
-	l.routes += keptSlashes
+	l.routes += mergedSlashes
 	l.planes = l.site.planes(t, l.id)
 	l.checkAll(t)
 }
 
-const keptSlashes = "settings: {keep_escaped_slashes: true}\n"
+const mergedSlashes = "settings: {keep_escaped_slashes: false}\n"
 
 // hostSpelling is how a request names its host.
 type hostSpelling struct {

@@ -55,6 +55,7 @@ func contradiction(e behaviour.Exchange, trace *musterv1.TraceRequestResponse) e
 	notes := strings.Join(trace.GetNotes(), " ")
 	explained := runs(catalog.Guard|catalog.Responds, "response-rewrite") || (e.Status == http.StatusBadRequest && strings.Contains(notes, "proxy-rewrite computes it")) ||
 		(e.Status == 0 && regexp.MustCompile("requires a client certificate|PROXY protocol|No listener has port").MatchString(notes)) ||
+		(e.Status == http.StatusPermanentRedirect && strings.Contains(notes, "308")) ||
 		(e.Status == http.StatusMisdirectedRequest && strings.Contains(notes, "421"))
 	switch forwarded := trace.GetOutcome() == musterv1.TraceOutcome_TRACE_OUTCOME_FORWARDED; {
 	case strings.Contains(trace.GetReason(), "stream routes"), strings.Contains(trace.GetReason(), "protocol is t"):

@@ -148,7 +148,7 @@ func TestUpgrade_BehaviourOnThePreviousGateway(t *testing.T) {
 		return []*plane{s.startGatewayProgram(t, previous, group)}
 	}
 	// The gateway's own code does what these cases show.
-	newer := []string{"agent_authz_keycloak", "agent_logger_credentials", "agent_proxy_cache_cookies", "ntlm", "proxy_protocol_peers"}
+	newer := []string{"agent_authz_keycloak", "agent_logger_credentials", "agent_proxy_cache_cookies", "ntlm", "proxy_protocol_peers", "slashes_merged", "slashes_rewrites"}
 	cases := slices.DeleteFunc(loadCases(t), func(c *behaviour.Case) bool { return slices.Contains(newer, c.Name) })
 	runCasesAt(t, s, cases, runningFirst)
 }

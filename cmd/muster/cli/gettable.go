@@ -233,8 +233,8 @@ func resourceSummary(r *musterv1.Resource, known *musterv1.ObjectSummary, names 
 		if r.GetSettings().GetProxyProtocol() {
 			add("PROXY protocol")
 		}
-		if r.GetSettings().GetKeepEscapedSlashes() {
-			add("keeps escaped slashes")
+		if !resource.KeepsSlashes(r.GetSettings()) {
+			add("normalizes slashes")
 		}
 		if log := r.GetSettings().GetAccessLog(); log != nil && log.Enabled != nil && !log.GetEnabled() {
 			add("no access log")

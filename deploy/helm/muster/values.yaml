@@ -49,8 +49,8 @@ groupDefaults:
     header: "" # instead of hops, a header with only the client's address, such as X-Real-IP
   # Require a PROXY protocol header on every connection. Only the addresses of trustedProxies may then connect.
   proxyProtocol: false
-  # Forward %2F and // in paths as they were sent, as GitLab and S3 need (docs/traffic/applications.md).
-  keepEscapedSlashes: false
+  # Forward %2F and // in paths as they were sent, as GitLab and S3 need. With false each becomes one slash (docs/reference/paths.md).
+  keepEscapedSlashes: true
 
   # gateway, which is `muster gateway` from the release's image, or envoy, run by an agent. A change is a rolling update.
   # Empty is gateway, except in a group that already runs Envoys or has its own image or imageTag. Set it if you use

@@ -1,6 +1,7 @@
 package plugin
 
 import (
+	"maps"
 	"net/url"
 	"slices"
 	"strconv"
@@ -17,6 +18,7 @@ import (
 	metadatav3 "github.com/envoyproxy/go-control-plane/envoy/type/metadata/v3"
 	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	xdscorev3 "github.com/cncf/xds/go/xds/core/v3"
 
@@ -64,7 +66,8 @@ func consumerLimits() []Shared {
 	for _, name := range []string{"limit-count", "limit-count-429"} {
 		limits := rateLimitOf(consumerLimitPrefix + name)
 		for _, by := range [][]*routev3.RateLimit_Action{nil, {notedAddress()}, {requestHeader(ConsumerHeader)}} {
-			limits.RateLimits = append(limits.RateLimits, &routev3.RateLimit{Actions: append([]*routev3.RateLimit_Action{whoseLimit("")}, by...)})
+			actions := append([]*routev3.RateLimit_Action{whoseLimit("")}, by...)
+			limits.RateLimits = append(limits.RateLimits, &routev3.RateLimit{Actions: limitCountConfig{windowed: true}.unlessWindowed(actions)})
 		}
 		all = append(all, Shared{Name: limits.StatPrefix, Config: func(bool) proto.Message { return limits }})
 	}
@@ -105,7 +108,6 @@ func consumerLimitStep(place string) proto.Message {
 }
 
 func compileConsumerLimit(out *Output, username string, config Config) {
-	c := limitCountOf(config)
 	owner := out.owner.String()
 	defer out.claimGroup(config)
 	note := owner
@@ -124,6 +126,7 @@ func compileConsumerLimit(out *Output, username string, config Config) {
 		out.deliverOwnLimit(config)
 		return
 	}
+	c := out.countInWindows(config)
 	if field := c.beyondCommonFilters(); field != "" {
 		out.ownLimit(ownLimitCount, field, c, func(rule limitCountConfig) *typev3.TokenBucket { return rule.bucket() })
 		return
@@ -139,6 +142,23 @@ func compileConsumerLimit(out *Output, username string, config Config) {
 	out.share("limit-count", consumerLimitPrefix+c.filter(), &localratelimitv3.LocalRateLimit{
 		Descriptors: []*ratelimitv3.LocalRateLimitDescriptor{d.limit(c.bucket())},
 	})
+}
+
+// CountsByConsumer reports whether the plugin of a consumer or consumer group is a limit-count that has the default key.
+func (c Configured) CountsByConsumer() bool {
+	fields := c.Config.GetFields()
+	return c.Name == "limit-count" && !c.Disabled() && fields["key"] == nil && fields["rules"] == nil && fields["key_type"].GetStringValue() != "constant"
+}
+
+// ByAddress returns such a limit as the own limit of an anonymous consumer, whose callers have nothing else to tell them apart.
+func (c Configured) ByAddress(consumer resource.Key) Configured {
+	fields := maps.Clone(c.Config.GetFields())
+	fields["key"] = structpb.NewStringValue("remote_addr")
+	if group := fields["group"].GetStringValue(); group != "" { // the other limits with that name count by consumer
+		fields["group"] = structpb.NewStringValue(group + "/anonymous")
+	}
+	c.Config, c.Origin = &structpb.Struct{Fields: fields}, consumer
+	return c
 }
 
 // compileConsumerLimitReq is limit-req on a consumer or consumer group. The header of ownLimitReq also tells
@@ -191,13 +211,11 @@ func (c limitCountConfig) beyondCommonFilters() string {
 		return "show_limit_quota_header"
 	case c.Group != "":
 		return "group"
+	case c.WindowType == tokenBucket:
+		return "window_type"
 	}
 	return ""
 }
-
-// OwnCounters is the name of the part that marks an object for which ownLimit counts. The parts of its composites
-// do not tell: they also hold the refusals of shared limits.
-const OwnCounters = "own-counters"
 
 // ownLimit gives a local limit of a consumer or consumer group a filter to itself, in a composite. field is
 // what needs that.
@@ -218,8 +236,8 @@ func (o *Output) ownLimit(composite, field string, c limitCountConfig, bucket fu
 		return header
 	}
 	for i, rule := range c.all() {
-		for _, d := range namedCounter(strconv.Itoa(i)).by(rule.partsOfKey(copyOf)) {
-			limits.RateLimits = append(limits.RateLimits, &routev3.RateLimit{Actions: o.counted(d.actions)})
+		for _, d := range namedCounter(c.namePrefix() + strconv.Itoa(i)).by(rule.partsOfKey(copyOf)) {
+			limits.RateLimits = append(limits.RateLimits, &routev3.RateLimit{Actions: c.unlessWindowed(o.counted(d.actions))})
 			if !d.again {
 				limits.Descriptors = append(limits.Descriptors, d.limit(bucket(rule)))
 			}
@@ -234,7 +252,6 @@ func (o *Output) ownLimit(composite, field string, c limitCountConfig, bucket fu
 	}
 	o.selectOwn(composite, name)
 	o.add(ownPart("limit-count", composite, name, inPlace(packed(limits))))
-	o.add(Part{Name: OwnCounters})
 }
 
 // checkOwnStatus refuses the statuses that Envoy's filter does not know.

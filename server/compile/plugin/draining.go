@@ -6,6 +6,8 @@ import (
 
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
 	matcherv3 "github.com/envoyproxy/go-control-plane/envoy/type/matcher/v3"
+
+	"github.com/musterhq/muster/wire"
 )
 
 // A filter chain that Envoy is draining gets new routes, and ignores what they say to filters that
@@ -38,7 +40,7 @@ func FilterKey(filter string) string {
 	if filter = strings.TrimPrefix(filter, GlobalPrefix); slices.Contains(unmarkedFilters, filter) || IsLimitShard(filter) {
 		return ""
 	}
-	if filter == queryRemoval || filter == headerRemoval { // see Filter.Last
+	if filter == queryRemoval || filter == headerRemoval || filter == wire.LimitWindows { // no guard depends on them
 		return ""
 	}
 	if isCodeFilter(filter) { // a chain has all of them or none, and each key costs every connection

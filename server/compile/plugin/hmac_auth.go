@@ -20,7 +20,7 @@ then "GET /path?query" or "name: value" for each word in headers, each followed 
 
 The path may be signed decoded, as APISIX requires, unless it then has a ?, a control character or a percent-escape.
 It may also be signed as it is sent. Envoy normalizes it first, and accepts its common spellings, such as %2F, %7E
-and |, but not double slashes, dot segments or escaped letters.
+and |, but not merged slashes, dot segments or escaped letters.
 
 The consumer's name is sent upstream in X-Consumer-Username.` + needsAgent,
 		Example: `

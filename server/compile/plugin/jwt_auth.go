@@ -48,10 +48,10 @@ var (
 func tokenSource() string     { return tokenScript + base64Script + jsonScript + cookieScript }
 func signatureSource() string { return signatureScript + sha256Script + base64Script + jsonScript }
 
-// RememberTokens replaces the current scripts of jwt-auth in a typed_per_filter_config by ones that remember verified
-// tokens, and reports whether there were any. Only Envoys may get the result: gateways reject any other text than theirs.
-func RememberTokens(perFilter map[string]*anypb.Any) bool {
-	texts := map[string]string{tokenSource(): tokenSource() + memoryScript + rememberedKeysScript}
+// UseEnvoysScripts replaces scripts in a typed_per_filter_config by their forms in the folder envoy, and reports whether there were any.
+// Those of jwt-auth remember verified tokens. Only Envoys may get the result: gateways reject any other text than theirs.
+func UseEnvoysScripts(perFilter map[string]*anypb.Any) bool {
+	texts := map[string]string{slashesScript: envoysSlashesScript, tokenSource(): tokenSource() + memoryScript + rememberedKeysScript}
 	for _, text := range []string{signatureSource(), signatureSource() + payloadScript} {
 		texts[text] = text + memoryScript + rememberedSignaturesScript
 	}

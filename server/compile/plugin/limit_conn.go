@@ -50,7 +50,7 @@ stream_routes:
 		Environment: redisEnvironment(),
 		Phase:       Limiting,
 		SideBySide:  true,
-		Filters:     []Filter{accessFilter()},
+		Filters:     []Filter{accessFilter(), windowsFilter()}, // limit-count has shared parts, with which the second would always be on
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
@@ -91,7 +91,7 @@ stream_routes:
 			return problems
 		},
 		CheckNew: func(config Config) resource.Problems {
-			return slices.Concat(checkUnusedRedis(config), warnOfDollarKey(config), warnOfConnBurst(config))
+			return slices.Concat(checkUnusedRedis(config), checkDollarKey(config), warnOfConnBurst(config))
 		},
 		Compile: func(out *Output, config Config) {
 			if isShared(config) || !byEnvoyAlone(config) {

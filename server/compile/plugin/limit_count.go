@@ -36,17 +36,12 @@ rejected_msg, or the body "local_rate_limited".
 With policy group or a Redis policy, all data planes share the count, in windows that begin with a caller's
 first request; Envoy needs an agent for such [shared limits](../traffic/rate-limits.md).
 
-With policy local each data plane counts separately. Each route also has its own counter; on a service, its
-routes share one. On a consumer or a consumer group the limit applies to their requests to all routes, and
-replaces the routes' own limits; global rules count separately. The embedded gateway counts in windows too. Envoy's
-counter is a token bucket that starts full and refills evenly, by count per time_window. Responses carry
-X-RateLimit-Limit, -Remaining and -Reset.
+With policy local each data plane counts separately, in such windows too. Each route has its own counter; on a
+service, its routes share one. On a consumer or a consumer group the limit applies to their requests to all
+routes, and replaces the routes' own limits; global rules count separately. Responses carry X-RateLimit-Limit,
+-Remaining and -Reset.
 
-Envoy keeps separate counters for each listener, for connections from trusted proxies and for each ssl that
-has its own [connection manager](limits.md), and resets them when the limit changes. That also
-resets about one in 64 of the other limits on routes and services.
-A limit of a consumer resets those of other consumers.
-The embedded gateway uses one counter for all of these, and keeps the counters of unchanged limits.`,
+An Envoy without an agent has only [token buckets](../reference/rate-limits.md#token-buckets).`,
 		Example: `
 services:
   - name: shop
@@ -70,10 +65,10 @@ services:
 				"time_window": {"type": "integer", "exclusiveMinimum": 0, "maximum": 31536000, "description": "The time window in seconds."},
 				"key_type": {"type": "string", "enum": ["var", "var_combination", "constant"], "default": "var",
 					"description": "The type of key: a variable, a combination such as \"$remote_addr $http_x_tenant\", or a constant string for a single shared counter."},
-				"key": {"type": "string", "default": "remote_addr",
-					"description": "The key that identifies callers: [a variable](variables.md), such as remote_addr, consumer_name, http_x_tenant or arg_user. A request without a value is counted by its address."},
+				"key": {"type": "string",
+					"description": "The key that identifies callers: [a variable](variables.md), such as remote_addr, consumer_name, http_x_tenant or arg_user. The default is remote_addr. On a consumer or consumer group it is consumer_name, except for an anonymous_consumer. A request without a value is counted by its address."},
 				`+policyFields+`,
-				"window_type": {"type": "string", "default": "fixed", "enum": ["fixed", "sliding"], "description": "The window type. A sliding window, which needs Redis, also counts part of the previous window."},
+				"window_type": {"type": "string", "default": "fixed", "enum": ["fixed", "sliding", "token_bucket"], "description": "The window type. A sliding window, which needs Redis, also counts part of the previous window. A token bucket, which needs policy local, starts full and refills evenly, and saves Envoy the call to its agent."},
 				"show_limit_quota_header": {"type": "boolean", "default": true, "description": "Whether responses carry the X-RateLimit headers. False also removes an upstream's headers with these names, except on a consumer or consumer group."},
 				"rejected_msg": {"type": "string", "minLength": 1, "description": "Response message for rejected requests, sent as error_msg in a JSON object. All limits of a route share one message, as do limits of global rules with the same rejected_code."},
 				"group": {"type": "string", "minLength": 1, "description": "A counter name. Identical limits with the same name share one counter. Differing limits with one name are refused."},
@@ -94,7 +89,7 @@ services:
 			return append(checkPolicy(config, 503, 429), checkLimitCount(config)...)
 		},
 		CheckNew: func(config Config) resource.Problems {
-			return slices.Concat(checkUnusedRedis(config), warnOfBuckets(config), warnOfDollarKey(config))
+			return slices.Concat(checkUnusedRedis(config), checkDollarKey(config))
 		},
 		// The status of a refusal stands in the filter.
 		Filters: append(consumerLimitFilters(), Filter{Name: "limit-count"}, Filter{Name: "limit-count-429"}),
@@ -139,8 +134,12 @@ type limitCountConfig struct {
 	RejectedText string `json:"rejected_msg"`
 	Shown        bool   `json:"show_limit_quota_header"`
 	Group        string `json:"group"`
+	WindowType   string `json:"window_type"`
 
 	Rules []limitCountConfig `json:"rules"`
+
+	// windowed is set by countInWindows if agents count the limit.
+	windowed bool
 }
 
 // all lists the limits.
@@ -151,6 +150,7 @@ func (c limitCountConfig) all() []limitCountConfig {
 	for i := range c.Rules {
 		c.Rules[i].KeyType, c.Rules[i].RejectedCode = "var_combination", c.RejectedCode
 		c.Rules[i].Group, c.Rules[i].RejectedText = c.Group, c.RejectedText
+		c.Rules[i].WindowType, c.Rules[i].windowed = c.WindowType, c.windowed
 	}
 	return c.Rules
 }
@@ -160,10 +160,20 @@ func limitCountOf(config Config) limitCountConfig {
 	if cache.limit == nil {
 		cache.limit = &limitCountConfig{}
 		config.decode(cache.limit)
+		if config.GetFields()["key"] == nil {
+			cache.limit.Key = defaultKey(config)
+		}
 	}
 	c := *cache.limit
 	c.Rules = slices.Clone(c.Rules) // all changes them
 	return c
+}
+
+func defaultKey(config Config) string {
+	if config.ofConsumer() {
+		return "consumer_name"
+	}
+	return "remote_addr"
 }
 
 // variables lists those of the key.
@@ -205,14 +215,14 @@ func compileLimitCount(out *Output, config Config) {
 		return
 	}
 	out.rejected(limitCountOf(config).RejectedText)
-	for i, c := range limitCountOf(config).all() {
+	for i, c := range out.countInWindows(config).all() {
 		kind := ""
 		if i > 0 {
 			kind = strconv.Itoa(i) + "/"
 		}
-		d := counter(out, kind)
+		d := counter(out, c.namePrefix()+kind)
 		if c.Group != "" {
-			d = namedCounter("group/" + kind + c.Group)
+			d = namedCounter(c.namePrefix() + "group/" + kind + c.Group)
 		}
 		if !out.global() {
 			d = d.with(whoseLimit(routeLimit), consumerLimit, routeLimit)
@@ -277,7 +287,7 @@ func (c limitCountConfig) compile(out *Output, first descriptor, bucket *typev3.
 	name := out.enableLimit(c)
 	limits := &localratelimitv3.LocalRateLimit{}
 	for _, d := range first.by(out.keyParts(c)) {
-		action := &routev3.RateLimit{Actions: out.counted(d.actions)}
+		action := &routev3.RateLimit{Actions: c.unlessWindowed(out.counted(d.actions))}
 		if out.global() {
 			limits.RateLimits = append(limits.RateLimits, action) // no route carries it
 		} else {
@@ -287,8 +297,7 @@ func (c limitCountConfig) compile(out *Output, first descriptor, bucket *typev3.
 			limits.Descriptors = append(limits.Descriptors, d.limit(bucket))
 		}
 	}
-	text := claim{field: "rejected_msg", subject: fmt.Sprintf("the message of local limits with the status %d", c.RejectedCode), value: c.RejectedText}
-	if out.global() && out.claim(text) {
+	if out.global() && out.claim(c.textClaim()) {
 		limits.ResponseHeadersToAdd = out.textInHeader(c.RejectedText)
 	}
 	if out.instance > 0 { // the other rule's limit may be in the other filter
@@ -299,6 +308,11 @@ func (c limitCountConfig) compile(out *Output, first descriptor, bucket *typev3.
 		part.Unique, part.Field, part.Alike = first.entries[0].Value, "limit-count.group", true
 	}
 	out.add(part)
+}
+
+// textClaim is the claim of a global rule's limit to the message of its filter.
+func (c limitCountConfig) textClaim() claim {
+	return claim{field: "rejected_msg", subject: fmt.Sprintf("the message of local limits with the status %d", c.RejectedCode), value: c.RejectedText}
 }
 
 // textInHeader returns the header from which a script takes the text of a refusal, none without a text.

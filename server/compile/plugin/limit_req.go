@@ -59,11 +59,11 @@ services:
 		},
 		CheckNew: func(config Config) resource.Problems {
 			if fields := config.GetFields(); fields["nodelay"].GetBoolValue() || fields["burst"].GetNumberValue() == 0 || inRedis(config) {
-				return append(checkUnusedRedis(config), warnOfDollarKey(config)...)
+				return append(checkUnusedRedis(config), checkDollarKey(config)...)
 			}
 			problems := problemAt("nodelay", resource.CodeUnsupported, "requests above the rate are not delayed, but pass up to burst", "write nodelay: true")
 			problems[0].Warning = true
-			return slices.Concat(problems, checkUnusedRedis(config), warnOfDollarKey(config))
+			return slices.Concat(problems, checkUnusedRedis(config), checkDollarKey(config))
 		},
 		// It stands here since limit-count has shared parts, with which it would always be on.
 		Filters: []Filter{{Name: wire.LimitText, Config: scripted(), Common: script(limitTextScript, nil)}},

@@ -75,6 +75,9 @@ func checkPolicy(config Config, statuses ...any) (problems resource.Problems) {
 	if l.WindowType == "sliding" && !inRedis(config) {
 		problems = append(problems, problemAt("window_type", resource.CodeUnsupported, "is not supported: sliding windows need Redis", "remove it")...)
 	}
+	if l.WindowType == tokenBucket && isShared(config) {
+		problems = append(problems, problemAt("window_type", resource.CodeUnsupported, "is not supported: token buckets need policy local", "remove it")...)
+	}
 	for _, name := range map[string][]string{
 		wire.PolicyRedis: {"redis_host"}, wire.PolicyCluster: {"redis_cluster_nodes"}, wire.PolicySentinel: {"redis_sentinels", "redis_master_name"},
 	}[l.Policy] {
@@ -99,13 +102,13 @@ func checkPolicy(config Config, statuses ...any) (problems resource.Problems) {
 	return append(problems, found...)
 }
 
-// checkUnusedRedis warns of a Redis that the policy does not use.
+// checkUnusedRedis warns of a Redis that the policy does not use, and refuses one whose policy was left out.
 func checkUnusedRedis(config Config) resource.Problems {
 	for _, name := range []string{"redis_host", "redis_cluster_nodes", "redis_sentinels"} {
 		if config.GetFields()[name] != nil && !inRedis(config) {
 			return resource.Problems{{
 				Path: name, Code: resource.CodeUnsupported, Message: "has no effect with policy " + policyOf(config),
-				Hint: "write policy: redis, redis-cluster or redis-sentinel", Warning: true,
+				Hint: "write policy: redis, redis-cluster or redis-sentinel", Warning: config.GetFields()["policy"] != nil,
 			}}
 		}
 	}

@@ -120,8 +120,9 @@ func TestCheck_Problems(t *testing.T) {
 		{"mocking", resource.WhereRoute, `{}`, []string{"response_example: required: response_schema"}},
 		{"request-id", resource.WhereRoute, `{algorithm: nanoid}`, []string{"algorithm: unsupported: UUIDs"}},
 		{"limit-count", resource.WhereConsumer, `{count: 1, time_window: 1, rejected_code: 302}`, []string{"rejected_code: unsupported: from 400 on"}},
-		{"limit-count", resource.WhereRoute, `{count: 5, time_window: 5}`, []string{"count: unsupported: up to 9 requests"}},
-		{"limit-count", resource.WhereRoute, `{rules: [{count: 1000, time_window: 86400, key: $host}]}`, []string{"rules[0].time_window: unsupported: also resets it", "rules[0].key: unsupported: capitals"}},
+		{"limit-count", resource.WhereRoute, `{count: 5, time_window: 5}`, nil},
+		{"limit-count", resource.WhereRoute, `{count: 5, time_window: 5, window_type: token_bucket, policy: group}`, []string{"window_type: unsupported: need policy local"}},
+		{"limit-count", resource.WhereRoute, `{rules: [{count: 1000, time_window: 86400, key: $host}]}`, []string{"rules[0].key: unsupported: capitals"}},
 		{"ip-restriction", resource.WhereRoute, `{}`, []string{": conflict: exactly one of whitelist, blacklist"}},
 		{"ip-restriction", resource.WhereRoute, `{whitelist: [10.0.0.1], blacklist: [10.0.0.2]}`, []string{": conflict: exactly one of"}},
 		{"ip-restriction", resource.WhereRoute, `{whitelist: [10.0.0.1, 10.0.0.0/33]}`, []string{"whitelist[1]: invalid: neither an IP address nor a CIDR range"}},
@@ -470,6 +471,24 @@ func TestSchemas_ExcerptsHideHeaders(t *testing.T) {
 					t.Errorf("%s: %s\n%s", name, p, p.Excerpt)
 				}
 			}
+		}
+	}
+}
+
+func TestCheck_RefusesLimitsThatADefaultWouldDefeat(t *testing.T) {
+	for fields, refused := range map[string]bool{
+		`"redis_host": "r"`:                    true,
+		`"redis_host": "r", "policy": "local"`: false,
+		`"key": "$http_a"`:                     true,
+		`"key": "$http_a", "key_type": "var"`:  false,
+		`"key": "$remote_addr"`:                false,
+	} {
+		config := &structpb.Struct{}
+		if err := config.UnmarshalJSON([]byte(`{"count": 1, "time_window": 1, ` + fields + `}`)); err != nil {
+			t.Fatal(err)
+		}
+		if problems := Set().Check("limit-count", resource.WhereRoute, config); len(problems) != 1 || problems[0].Warning == refused {
+			t.Errorf("%s: got %v, want refused: %t", fields, problems, refused)
 		}
 	}
 }

@@ -6,9 +6,12 @@ import (
 	"encoding/hex"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
+	"github.com/cespare/xxhash/v2"
 	rbacconfigv3 "github.com/envoyproxy/go-control-plane/envoy/config/rbac/v3"
+	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/anypb"
 
@@ -22,17 +25,22 @@ import (
 var (
 	//go:embed slashes.lua
 	slashesScript string // begins with wire.SlashesScript
+	//go:embed envoy/slashes.lua
+	envoysSlashesScript string
 	//go:embed forward_auth_readings.lua
 	forwardAuthReadings string
 )
 
-// KeepsSlashes reports whether the set's group has keep_escaped_slashes.
+// KeepsSlashes is [resource.KeepsSlashes] for the set's group.
 func (s *Plugins) KeepsSlashes() bool {
-	return s != nil && s.lookup != nil && s.lookup(resource.SettingsKey()).GetSettings().GetKeepEscapedSlashes()
+	if s == nil || s.lookup == nil {
+		return resource.KeepsSlashes(nil)
+	}
+	return resource.KeepsSlashes(s.lookup(resource.SettingsKey()).GetSettings())
 }
 
 // SlashesFilter returns the configuration of wire.SlashesFilter. Its script stands in the route configuration, so that
-// filter chains share its Lua states. Without the script, as on a connection that drains after the setting was removed,
+// filter chains share its Lua states. Without the script, as on a connection that drains after the setting was switched off,
 // it responds with 403.
 func SlashesFilter() proto.Message {
 	const runsForThePath = 2
@@ -51,6 +59,18 @@ func CheckSlashes(perFilter map[string]*anypb.Any) []string {
 	perFilter[wire.SlashesFilter] = packed(script(slashesScript, nil))
 	readings := wire.ReadingHeaders()
 	return append(readings[:], wire.SlashesHeader, wire.NormalPathHeader)
+}
+
+// FiltersDigest returns the wire.FiltersKey of a route with a typed_per_filter_config.
+func FiltersDigest(perFilter map[string]*anypb.Any) string {
+	var sum uint64 // which does not depend on the order
+	for name, config := range perFilter {
+		if config.MessageIs((*routev3.FilterConfig)(nil)) { // it may disable the filter
+			name += string(config.GetValue())
+		}
+		sum += xxhash.Sum64String(name)
+	}
+	return strconv.FormatUint(sum, 36)
 }
 
 // targetHeaders returns the headers with a path and query that a guard must judge.

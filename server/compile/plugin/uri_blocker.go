@@ -17,7 +17,7 @@ func uriBlocker() Plugin {
 		Name: "uri-blocker",
 		Text: `Blocks requests by their path and query string.
 
-Rules match the normalized URI, without dot segments and repeated slashes. They match the path however it is
+Rules match the normalized URI, without dot segments, and [each reading](paths.md) of its slashes. They match the path however it is
 percent-encoded, and the query as the client sent it. If the path has an escape, they also match the decoded query.
 As in APISIX, a flag such as (?i) outside a group also applies to the later rules.`,
 		Example: `

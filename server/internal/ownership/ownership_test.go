@@ -102,7 +102,7 @@ func summary(problems resource.Problems) string {
 }
 
 func TestCheck(t *testing.T) {
-	const slashes = `settings: {keep_escaped_slashes: true}`
+	const slashes, merged = `settings: {keep_escaped_slashes: true}`, `, settings: {keep_escaped_slashes: false}`
 	const address, past = "changes the client address that ", "may take requests from route/pay of the owner platform, past its "
 	for _, c := range []struct{ name, before, change, want string }{
 		{"metadata", logger, `plugin_metadata: {http-logger: {log_format: {a: b}}}`, "plugin_metadata/http-logger : configures the plugin of global_rule/log of the owner platform"},
@@ -176,11 +176,12 @@ func TestCheck(t *testing.T) {
 		{"proxies beside remote_addrs", `routes: [{id: r, OWNED, uri: /, remote_addrs: [10.0.0.1]}]`, proxies, address},
 		{"proxies are removed", ban + ", " + proxies, `-` + resource.SettingsKey().String(), address},
 		{"the PROXY protocol", ban, `settings: {proxy_protocol: true, proxy_protocol_addresses: [127.0.0.0/8]}`, "proxy_protocol: " + address},
-		{"escaped slashes", ban, slashes, "keep_escaped_slashes: changes the paths that pass the guards of global_rule/ban"},
-		{"escaped slashes beside a guarded route", pay, slashes, "the guards of route/pay"},
-		{"escaped slashes beside no guard", `routes: [{id: r, OWNED, uri: /, hosts: [a.test]}]`, slashes, ""},
-		{"escaped slashes stay", ban + ", " + slashes, `settings: {keep_escaped_slashes: true, charset: "off"}`, ""},
-		{"escaped slashes are removed", ban + ", " + slashes, `settings: {}`, ""},
+		{"escaped slashes", ban + merged, slashes, "keep_escaped_slashes: changes the paths that pass the guards of global_rule/ban"},
+		{"escaped slashes beside a guarded route", pay + merged, slashes, "the guards of route/pay"},
+		{"escaped slashes by default", pay + merged, `settings: {}`, "the guards of route/pay"},
+		{"escaped slashes beside no guard", `routes: [{id: r, OWNED, uri: /, hosts: [a.test]}]` + merged, slashes, ""},
+		{"escaped slashes stay", ban, `settings: {keep_escaped_slashes: true, charset: "off"}`, ""},
+		{"escaped slashes are switched off", ban, `settings: {keep_escaped_slashes: false}`, ""},
 		{"other settings", ban + ", " + proxies, `settings: {trusted_proxies: {addresses: [10.0.0.0/8]}, access_log: {enabled: false}}`, ""},
 
 		{"a stream route", ban, stream, "stream_route/db : its connections would not pass global_rule/ban"},

@@ -12,6 +12,7 @@ import (
 	"github.com/musterhq/muster/internal/guard"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/resource"
 )
 
 // This file has the rules for objects that change what an owner's plugins see or do.
@@ -61,10 +62,10 @@ func (c *checker) checkClientAddress(change state.Change) {
 	}
 }
 
-// checkSlashes refuses keep_escaped_slashes beside a protected guard, whose requests would reach its upstream in new spellings.
-// Removing the setting weakens nothing.
+// checkSlashes refuses to switch keep_escaped_slashes on beside a protected guard, whose requests would reach its upstream in new spellings.
+// Switching it off weakens nothing.
 func (c *checker) checkSlashes(change state.Change) {
-	keeps := func(e *state.Entry) bool { return resourceOf(e).GetSettings().GetKeepEscapedSlashes() }
+	keeps := func(e *state.Entry) bool { return resource.KeepsSlashes(resourceOf(e).GetSettings()) }
 	if !keeps(change.After) || keeps(change.Before) {
 		return
 	}

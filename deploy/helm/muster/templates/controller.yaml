@@ -3,7 +3,7 @@
 {{- range $id, $g := include "muster.groups" . | fromYaml }}
 {{- $proxies := $g.trustedProxies | default dict }}
 {{- if not $g.ingressClass }}
-{{- if or $g.defaultIngressClass $g.defaultCertificate $proxies.addresses $g.proxyProtocol $g.keepEscapedSlashes }}
+{{- if or $g.defaultIngressClass $g.defaultCertificate $proxies.addresses $g.proxyProtocol (hasKey (get $.Values.groups $id) "keepEscapedSlashes") }}
 {{- fail (printf "groups.%s has no ingressClass, so defaultIngressClass, defaultCertificate, trustedProxies, proxyProtocol and keepEscapedSlashes do not apply: unset them for this group, and use muster apply" $id) }}
 {{- end }}
 {{- else }}
@@ -124,7 +124,7 @@ spec:
             # Set even when off, so that a rollback removes the setting.
             - {{ print "--trusted-proxies=" (join "," $proxies.addresses) | quote }}
             - --proxy-protocol={{ not (empty $g.proxyProtocol) }}
-            - --keep-escaped-slashes={{ not (empty $g.keepEscapedSlashes) }}
+            - --keep-escaped-slashes={{ ne (toString $g.keepEscapedSlashes) "false" }}
             {{- with $proxies.hops }}
             - --trusted-proxy-hops={{ . }}
             {{- end }}
