@@ -62,7 +62,7 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 		}
 		return nil, e.withUrgent(err)
 	}
-	if deletesSecrets(e.commit) || onlyTransition(e.commit) {
+	if deletesSecrets(e.commit) || e.onlyTransition() {
 		return e, nil
 	}
 	if err := e.checkTemplate(); err != nil {
@@ -152,7 +152,7 @@ func (s *Service) buildCommand(ctx context.Context, e *evaluation, keyShards boo
 		return err
 	}
 	e.commit.Group, e.commit.Secrets, e.commit.KeyShards = e.before.ID(), e.tx.secrets, keyShards || e.keyShards
-	s.keepCohortCertificates(&e.draft, e.before)
+	s.completeAbort(&e.draft, e.before)
 	if !e.tx.dryRun {
 		e.commit.Mark = 1 + rand.Uint64N(math.MaxUint64)
 	}

@@ -119,8 +119,11 @@ func (s *Service) checkOwners(e *evaluation) error {
 	}
 	exempt := map[resource.Key]bool{}
 	if before.Rollout() != nil {
-		for _, r := range e.commit.GetRollbackOverrides() { // the cohort's certificate, in place of an expired one
+		for _, r := range e.commit.GetRollbackOverrides() { // with the cohort's credentials and certificates
 			exempt[resource.KeyOf(r)] = stagedKeys(before)[resource.KeyOf(r)]
+		}
+		for _, key := range e.staysDeleted {
+			exempt[key] = true
 		}
 	}
 	var problems resource.Problems

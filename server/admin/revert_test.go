@@ -150,14 +150,18 @@ func TestRevert_KeepsAValidCertificate(t *testing.T) {
 	ssl := func(id, pair, snis string) string {
 		return fmt.Sprintf("ssls: [{id: %s, %s, snis: [%s]}]", id, pairs[pair].Fields(""), snis)
 	}
-	for later, says := range map[string]string{
-		ssl("s", "new", "a.test"):                     "is not changed back",
-		ssl("s", "new", "a.test, b.test"):             "keeps the current certificate",
-		"-ssl/s " + ssl("t", "new", "a.test, b.test"): "gets the current certificate and key of ssl/t",
+	upstream := func(id, pair string) string {
+		return fmt.Sprintf("upstreams: [{id: %s, nodes: [], scheme: https, tls: {%s}}]", id, pairs[pair].Fields("client_"))
+	}
+	for _, c := range []struct{ earlier, later, want, says string }{
+		{ssl("s", "old", "a.test"), ssl("s", "new", "a.test"), "ssl/s=new", "is not changed back"},
+		{ssl("s", "old", "a.test"), ssl("s", "new", "a.test, b.test"), "ssl/s=new", "stays as it is today"},
+		{ssl("s", "old", "a.test"), "-ssl/s " + ssl("t", "new", "a.test, b.test"), "ssl/t=new", "stays deleted"},
+		{upstream("u", "old"), "-upstream/u " + upstream("v", "new"), "upstream/u=new", "gets the current certificate and key of upstream/v"},
 	} {
-		h := history(t, ssl("s", "old", "a.test"), later)
+		h, says := history(t, c.earlier, c.later), c.says
 		resp, err := h.revert(editorKey, &musterv1.RevertRequest{Revision: 2})
-		if got := h.presents(pairs); err != nil || got != "ssl/s=new" || !strings.Contains(warningTexts(resp.GetWarnings()), says) {
+		if got := h.presents(pairs); err != nil || got != c.want || !strings.Contains(warningTexts(resp.GetWarnings()), says) {
 			t.Errorf("%s: has %s after %v, %v", says, got, resp.GetWarnings(), err)
 		}
 		if again, err := h.revert(editorKey, &musterv1.RevertRequest{Revision: 2}); err != nil || again.GetRevision() != resp.GetRevision() {
@@ -166,14 +170,14 @@ func TestRevert_KeepsAValidCertificate(t *testing.T) {
 	}
 }
 
-// The group has dropped the secrets of the expired certificate, so only a lookup shows that the first revert kept the current one.
+// The group has dropped the secrets of the expired certificate.
 func TestRevert_CanBeRepeatedWhenTheExpiredCertificateIsASecret(t *testing.T) {
 	pairs := map[string]testcert.Pair{"old": testcert.New(t, -time.Hour, "me", "a.test", "b.test"), "new": testcert.New(t, time.Hour, "me", "a.test", "b.test")}
 	secrets := secretsIn{"$env://CERT": pairs["old"].Cert, "$env://KEY": pairs["old"].Key}
 	h := history(t)
 	h.svc.cfg.Secrets = secrets
 	h.stored(&musterv1.CommitCommand{Changes: changesOf(t, `ssls: [{id: s, cert: "$env://CERT", key: "$env://KEY", snis: [a.test]}]`), Secrets: secrets})
-	h.step(fmt.Sprintf("ssls: [{id: s, %s, snis: [a.test, b.test]}]", pairs["new"].Fields("")))
+	h.step(fmt.Sprintf("ssls: [{id: s, %s, snis: [a.test], desc: later}]", pairs["new"].Fields("")))
 	for _, attempt := range []string{"first", "second"} {
 		resp, err := h.revert(editorKey, &musterv1.RevertRequest{Revision: 2})
 		if got := h.presents(pairs); err != nil || resp.GetRevision() != 3 || got != "ssl/s=new" {

@@ -2,11 +2,7 @@ package admin
 
 import (
 	"context"
-	"fmt"
-	"slices"
-	"strings"
 
-	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -59,6 +55,9 @@ func (s *Service) rollbackOf(ctx context.Context, req *musterv1.RollbackRequest)
 			tx.keptOwners = keptOwners(g, req.GetToRevision(), kept)
 		}
 		if !req.GetWithCredentials() {
+			if err := checkStagedCredentials(g); err != nil {
+				return draft{}, err
+			}
 			tx.keptCredentials = keepCredentials(&d, g)
 		}
 		revisions := expectedObjects(g, req)
@@ -94,34 +93,4 @@ func (s *Service) keepCertificates(d *draft, g *state.Group) error {
 	// Of two overrides of an object the first counts, and these were made from the draft's.
 	d.commit.RollbackOverrides, d.kept = append(objects, d.commit.GetRollbackOverrides()...), problems
 	return nil
-}
-
-// keepCohortCertificates applies the rule of keepCertificates to an abort or revert, but never refuses one. The message names what stays,
-// because a revert has no response.
-func (s *Service) keepCohortCertificates(d *draft, g *state.Group) {
-	if g.Rollout() == nil || (!aborts(d.commit) && d.commit.GetRollout().GetAction() != musterv1.RolloutAction_ROLLOUT_ACTION_REVERT) {
-		return
-	}
-	var back []state.Change
-	for _, c := range g.Staged() {
-		back = append(back, state.Change{Key: c.Key, Before: c.After, After: c.Before})
-	}
-	objects, _ := rollback.KeepCertificates(s.cfg.Now(), rollback.Difference{Before: g.View(), After: g.Stable().View(), Changes: back})
-	objects = slices.DeleteFunc(objects, func(r *musterv1.Resource) bool {
-		return slices.ContainsFunc(d.commit.GetChanges(), func(c *musterv1.Change) bool { return plan.Key(c) == resource.KeyOf(r) })
-	})
-	if len(objects) == 0 {
-		return
-	}
-	d.commit.RollbackOverrides = objects
-	// The request may delete what an object needs, and an issuer may not have the names of the earlier ssl.
-	if after, err := state.Preview(g, d.commit, "", nil); err != nil || lacksClaims(after.Group.View(), objects) {
-		d.commit.RollbackOverrides = nil
-		return
-	}
-	note := fmt.Sprintf("%s keeps the rollout's certificate, because the earlier one has expired", resource.KeyOf(objects[0]))
-	d.warnings = append(d.warnings, &musterv1.Warning{Message: note})
-	if message := strings.TrimPrefix(d.commit.GetMessage()+"; "+note, "; "); len(message) <= state.MaxMessage {
-		d.commit.Message = message
-	}
 }

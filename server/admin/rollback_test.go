@@ -203,7 +203,7 @@ func TestRollout_EndsWithoutRestoringAnExpiredCertificate(t *testing.T) {
 		"a revert":             {revert, 2 * time.Hour, "upstream/u=new"},
 		"an urgent change":     {now("upstreams: [{id: v, nodes: []}]"), 2 * time.Hour, "upstream/u=new"},
 		"an urgent deletion":   {now("-upstream/u"), 2 * time.Hour, ""},
-		"while both are valid": {abort, 0, "upstream/u=old"},
+		"while both are valid": {abort, 0, "upstream/u=new"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := history(t, upstream("earlier", pairs["old"].Fields("client_")))

@@ -46,6 +46,18 @@ func keepCredentials(d *draft, g *state.Group) int {
 	return len(kept.Warnings)
 }
 
+// checkStagedCredentials refuses a rollback that would keep, as those of the stable side, the credentials that the rollout revokes.
+func checkStagedCredentials(g *state.Group) error {
+	if g.Rollout() == nil {
+		return nil
+	}
+	if kept := rollback.EndOf(g, nil).Warnings; len(kept) > 0 {
+		return &state.RolloutError{Group: g.ID(), Reason: fmt.Sprintf(
+			"rollout %d replaces credentials (%s); abort it first, which keeps the new ones, or pass --with-credentials", g.Rollout().GetId(), kept[0].Object)}
+	}
+	return nil
+}
+
 // firstProblems bounds a list of warnings. what describes the others.
 func firstProblems(warnings resource.Problems, what string) resource.Problems {
 	if len(warnings) <= maxViolations {

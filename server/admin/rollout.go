@@ -9,7 +9,6 @@ import (
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
-	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/auth"
 	"github.com/musterhq/muster/server/internal/rollout"
 )
@@ -99,13 +98,7 @@ func (s *Service) ChangeRollout(ctx context.Context, req *musterv1.ChangeRollout
 // TransitionRollout commits the leader's decision on a group's rollout, in the name of the servers. The reason
 // may quote data planes, and is stored with the display names of objects.
 func (s *Service) TransitionRollout(ctx context.Context, group string, t *musterv1.RolloutTransition, reason string) error {
-	reason = s.namesWith(group, nil).In(reason)
-	reason = strings.Map(func(r rune) rune {
-		if resource.IsUnprintable(r) || r == '\n' {
-			return ' '
-		}
-		return r
-	}, strings.ToValidUTF8(reason[:min(len(reason), state.MaxMessage)], ""))
+	reason = printable(s.namesWith(group, nil).In(reason), state.MaxMessage)
 	ctx, cancel := context.WithTimeout(auth.WithIdentity(ctx, auth.Identity{Name: secretsAuthor}), commitTimeout)
 	defer cancel()
 	resp, err := s.commit(ctx, &transaction{

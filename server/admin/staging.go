@@ -166,12 +166,12 @@ func rolloutWarnings(before *state.Group, req *musterv1.CommitRequest, after sta
 	for _, c := range after.Group.Staged() {
 		if retiresCertificate(c) {
 			warnings = append(warnings, &musterv1.Warning{
-				Message: fmt.Sprintf("%s is staged: its old keys and client CA stay in use outside the cohort, and a revert restores them", c.Key),
-				Hint:    "if they are compromised, repeat the change with --now",
+				Message: fmt.Sprintf("%s is staged: its old keys and client CA stay in use outside the cohort, and a revert gives the new ones to all data planes", c.Key),
+				Hint:    "if the old ones are compromised, repeat the change with --now",
 			})
 		} else if replacesSecret(c) && len(warnings) < maxViolations {
 			warnings = append(warnings, &musterv1.Warning{
-				Message: fmt.Sprintf("%s is staged: its old secrets stay in use outside the cohort, and a revert restores them", c.Key),
+				Message: fmt.Sprintf("%s is staged: its old secrets stay in use outside the cohort, and a revert restores them unless they are passwords of guards or private keys", c.Key),
 				Hint:    "if they are compromised, repeat the change with --now",
 			})
 		}
@@ -219,10 +219,10 @@ func unstagedWarnings(before *state.Group, req *musterv1.CommitRequest, after st
 	return nil
 }
 
-// onlyTransition reports whether a command does nothing but change the rollout. Its content was validated
+// onlyTransition reports whether a draft does nothing but change the rollout. Its content was validated
 // before, and neither a quota nor a secret manager may prevent an abort.
-func onlyTransition(commit *musterv1.CommitCommand) bool {
-	return commit.GetRollout() != nil && len(commit.GetChanges()) == 0 && commit.GetRollbackTo() == 0
+func (d *draft) onlyTransition() bool {
+	return d.commit.GetRollout() != nil && len(d.commit.GetChanges()) == len(d.staysDeleted) && d.commit.GetRollbackTo() == 0
 }
 
 // aborts reports whether a command aborts the rollout.

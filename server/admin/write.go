@@ -64,6 +64,8 @@ type draft struct {
 	warnings []*musterv1.Warning // about its objects
 	// kept has a warning for each certificate that a rollback keeps.
 	kept resource.Problems
+	// staysDeleted has the ssls that an abort does not restore. The command ends with their deletions.
+	staysDeleted []resource.Key
 	// startRefusal is why the rollout that the command requests cannot start; see checkStart.
 	startRefusal *state.RolloutError
 	// restores is the revision whose objects a rollback or a revert brings back, or 0.

@@ -22,8 +22,8 @@ func revertCommand(a *cmdline.App) *cobra.Command {
 command shows the changes and asks for confirmation. It refuses if one of the objects was
 edited since, and changes nothing if the revision is already undone.
 
-Consumers, credentials and renewed certificates stay as they are. For a rollout, name the
-revision that started it; a running one is aborted.`,
+Consumers and credentials stay as they are, and so do replaced passwords, private keys and
+client CAs. For a rollout, name the revision that started it; a running one is aborted.`,
 		Example: `  muster revert r41 -g edge
   muster revert r41 --dry-run
   muster revert r41 --owner shop --yes -m "r41 broke checkout" --wait`,

@@ -38,7 +38,7 @@ apply, sync, edit, delete or promote.`,
 		rolloutActionCommand(a, musterv1.RolloutAction_ROLLOUT_ACTION_PAUSE, "Stop the rollout from advancing; it can still revert itself"),
 		rolloutActionCommand(a, musterv1.RolloutAction_ROLLOUT_ACTION_RESUME, "Continue a paused rollout; its step holds again from the start"),
 		rolloutActionCommand(a, musterv1.RolloutAction_ROLLOUT_ACTION_APPROVE, "Let the current step pass, once its cohort has acknowledged and no gate fails"),
-		rolloutActionCommand(a, musterv1.RolloutAction_ROLLOUT_ACTION_ABORT, "Put the staged objects back on all data planes"))
+		rolloutActionCommand(a, musterv1.RolloutAction_ROLLOUT_ACTION_ABORT, "Put the staged objects back on all data planes, except for replaced credentials"))
 	return cmd
 }
 
@@ -238,12 +238,23 @@ func rolloutActionCommand(a *cmdline.App, action musterv1.RolloutAction, help st
 		if err != nil {
 			return c.noGroup(err)
 		}
+		if action == musterv1.RolloutAction_ROLLOUT_ACTION_ABORT {
+			c.sayKeptCredentials(cmd.Context(), r.GetId())
+		}
 		return a.Print(resp, func(t *cmdline.Table) {
 			t.Text("%s %sed", subject, strings.TrimSuffix(name, "e"))
 			t.Text("group %s → %s", c.Group, rev(resp.GetRevision()))
 		})
 	})
 	return cmd
+}
+
+// sayKeptCredentials warns if the end of a rollout has not undone its credentials.
+func (c *client) sayKeptCredentials(ctx context.Context, id uint64) {
+	resp, _ := c.getRollout(ctx, id) // the abort has succeeded, and rollout status says the same
+	if _, kept, found := strings.Cut(resp.GetRollout().GetReason(), steering.KeptCredentials); found {
+		c.App.Say("Warning: %s%s", steering.KeptCredentials, cmdline.Shown(kept))
+	}
 }
 
 // followRollout prints the progress of a rollout until it ends, in whichever way. It gives up when outdated, which

@@ -1,6 +1,7 @@
 package rollback
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -22,6 +23,14 @@ type Kept struct {
 	Objects []*musterv1.Resource
 	// Warnings has one for each of both, in the order of the changes.
 	Warnings resource.Problems
+}
+
+// inPlaceOf returns the object to write for a change back whose key does not stay; nil for a deletion.
+func (k Kept) inPlaceOf(c state.Change) *musterv1.Resource {
+	if i := slices.IndexFunc(k.Objects, func(r *musterv1.Resource) bool { return resource.KeyOf(r) == c.Key }); i >= 0 {
+		return k.Objects[i]
+	}
+	return resourceOf(c.After)
 }
 
 // KeepCredentials returns what a rollback must leave so that no revoked credential comes back and no current one is lost: consumers, their
@@ -52,6 +61,30 @@ func KeepCredentials(changes []state.Change) (kept Kept) {
 		}
 	}
 	return kept
+}
+
+// KeepReplacements is [KeepCredentials] for undoing one revision or rollout. If that change only added credentials, undoing it brings
+// nothing back, so nothing is kept. Consumer groups have no credentials, and go back too.
+func KeepReplacements(changes []state.Change) Kept {
+	if !slices.ContainsFunc(changes, revives) {
+		return Kept{}
+	}
+	return KeepCredentials(slices.DeleteFunc(slices.Clone(changes), func(c state.Change) bool { return c.Key.Kind == musterv1.Kind_KIND_CONSUMER_GROUP }))
+}
+
+// revives reports whether an earlier object has a secret or a client CA in use that today's has not.
+func revives(c state.Change) bool {
+	if c.Before == nil || c.After == nil {
+		return c.After != nil && c.Key.Kind == musterv1.Kind_KIND_SSL
+	}
+	today, earlier := withoutAddedItems(c.Before.Resource, c.After.Resource), c.After.Resource
+	ca := earlier.GetSsl().GetClient().GetCa()
+	return !hasSecretsOf(today, earlier) || (ca != "" && ca != today.GetSsl().GetClient().GetCa()) || (disabled(c.Before) && !disabled(c.After))
+}
+
+// Remedy tells whoever finds that the kept credentials are the fault how to get those of a revision back.
+func Remedy(revision uint64) string {
+	return fmt.Sprintf("if they are the fault, apply the earlier ones, or run muster rollback --to r%d --with-credentials", revision)
 }
 
 // wholeSsls returns the changed ssls that cannot go back in part. Those that share a name with one are among them, because two ssls

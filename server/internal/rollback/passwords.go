@@ -1,6 +1,7 @@
 package rollback
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -55,6 +56,28 @@ func keepSecretFields(plugin string, today, earlier *structpb.Struct) (paths []s
 		return []string{"plugins." + plugin}
 	}
 	return paths
+}
+
+// withoutAddedItems returns a copy of today's object whose guards have their earlier lists, such as of users, where these have only grown.
+func withoutAddedItems(today, earlier *musterv1.Resource) *musterv1.Resource {
+	today = proto.CloneOf(today)
+	before := guardsIn(earlier)
+	for plugin, config := range guardsIn(today) {
+		for name, then := range before[plugin].GetFields() {
+			now := config.GetFields()[name].GetListValue()
+			if now == nil {
+				continue
+			}
+			items := map[string]bool{}
+			for _, item := range now.GetValues() {
+				items[fmt.Sprint(item.AsInterface())] = true
+			}
+			if !slices.ContainsFunc(then.GetListValue().GetValues(), func(item *structpb.Value) bool { return !items[fmt.Sprint(item.AsInterface())] }) {
+				config.Fields[name] = then
+			}
+		}
+	}
+	return today
 }
 
 // withField returns an object with one field of a plugin, or without a value with none.

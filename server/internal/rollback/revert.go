@@ -2,6 +2,7 @@ package rollback
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -108,8 +109,10 @@ func (h History) rolloutChain(id uint64) (ids []uint64, last *musterv1.Rollout) 
 type reverter struct {
 	group    *state.Group
 	revision uint64
-	// made has the changes to undo.
+	// made has the changes to undo, and earlier is the last revision before them.
 	made     map[resource.Key]state.Change
+	earlier  uint64
+	kept     Kept
 	warnings resource.Problems
 }
 
@@ -132,6 +135,7 @@ func (r *reverter) readHistory(starts []uint64) error {
 	if starts == nil {
 		starts = []uint64{r.revision}
 	}
+	r.earlier = starts[0] - 1
 	if err := r.merge(starts...); err != nil {
 		return err
 	}
@@ -177,7 +181,7 @@ func (r *reverter) invert(cmd *musterv1.CommitCommand) error {
 	for _, c := range r.group.Staged() {
 		staged[c.Key] = true
 	}
-	var deletes []*musterv1.Change
+	var back []state.Change
 	for _, key := range slices.SortedFunc(maps.Keys(r.made), compareKeys) {
 		c := r.made[key]
 		current, _ := r.group.View().Get(key)
@@ -187,12 +191,24 @@ func (r *reverter) invert(cmd *musterv1.CommitCommand) error {
 			r.stays(key, "a revert leaves out consumers, credentials and renewed certificates")
 		case staged[key]:
 			return &state.RolloutError{Group: r.group.ID(), Reason: fmt.Sprintf("%s is staged in rollout %d; wait for it or abort it, then revert", key, r.group.Rollout().GetId())}
-		case c.Before != nil:
-			cmd.Changes = append(cmd.Changes, putOf(c.Before.Resource))
-		case hasConsumers(r.group.View(), key):
+		case c.Before == nil && hasConsumers(r.group.View(), key):
 			r.stays(key, "consumers belong to it")
 		default:
-			deletes = append(deletes, &musterv1.Change{Action: &musterv1.Change_Delete{Delete: key.Proto()}})
+			back = append(back, state.Change{Key: key, Before: current, After: c.Before})
+		}
+	}
+	r.kept = KeepReplacements(back)
+	if len(r.kept.Warnings) > 0 {
+		r.warnings = slices.Concat(r.warnings, r.kept.Warnings, note("a revert keeps today's passwords, private keys and client CAs; %s", Remedy(r.earlier)))
+	}
+	var deletes []*musterv1.Change
+	for _, c := range back {
+		switch earlier := r.kept.inPlaceOf(c); {
+		case slices.Contains(r.kept.Keys, c.Key):
+		case earlier != nil:
+			cmd.Changes = append(cmd.Changes, putOf(earlier))
+		default:
+			deletes = append(deletes, &musterv1.Change{Action: &musterv1.Change_Delete{Delete: c.Key.Proto()}})
 		}
 	}
 	cmd.Changes = append(cmd.Changes, deletes...)
@@ -214,6 +230,11 @@ func (r *reverter) check(cmd *musterv1.CommitCommand, now time.Time) error {
 			current, _ := g.View().Get(plan.Key(c))
 			touched = append(touched, state.Change{Key: plan.Key(c), Before: current})
 		}
+		if problems, ok := errors.AsType[resource.Problems](err); ok && len(r.kept.Keys) > 0 {
+			for i := range problems {
+				problems[i].Hint = fmt.Sprintf("a revert keeps today's private keys; muster rollback --to r%d --with-credentials restores the earlier ones", r.earlier)
+			}
+		}
 		return cmp.Or(r.checkEdits(touched), err)
 	}
 	sides := []Difference{{g.View(), after.Group.View(), after.Changes}}
@@ -231,7 +252,7 @@ func (r *reverter) check(cmd *musterv1.CommitCommand, now time.Time) error {
 	if after, err = state.Preview(g, cmd, "", nil); err != nil {
 		return err
 	}
-	r.warnings = slices.Concat(r.warnings, kept, Restored(after.Changes, kept))
+	r.warnings = slices.Concat(r.warnings, kept, Difference{g.View(), after.Group.View(), after.Changes}.Revived())
 	return r.checkEdits(after.Changes)
 }
 
