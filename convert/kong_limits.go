@@ -125,7 +125,9 @@ func (k *kong) limitPolicy(c *value, config map[string]any) {
 		k.left(policy, "becomes local: each data plane counts separately", "")
 		return
 	}
-	config["allow_degradation"] = c.get("fault_tolerant").is(true)
+	if c.get("fault_tolerant").is(k.oldKong) {
+		config["allow_degradation"] = true
+	}
 }
 
 // redisField finds a setting of Redis, which older files write as redis_<name>.

@@ -3,6 +3,7 @@ package convert
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"regexp"
 	"slices"
@@ -32,6 +33,7 @@ func (k *kong) match(r *kongRoute) kongMatch {
 		if !whole {
 			r.refuse(expression, "only simple conditions on the path, host, method, protocol and headers that are joined by && are converted")
 		}
+		k.checkPorts(r, expression, m.hosts)
 		m.rank = fmt.Sprintf("9%020.0f", max(r.get("priority").number(0), 0))
 		return m.normalized()
 	}
@@ -73,17 +75,46 @@ func (k *kong) match(r *kongRoute) kongMatch {
 		plain = 1
 	}
 	m.rank = fmt.Sprintf("%d%d%03d", kinds, plain, len(m.vars))
-	if snis := field("snis").texts(); len(snis) > 0 {
+	switch snis := field("snis").texts(); {
+	case len(snis) == 0:
+	case slices.ContainsFunc(m.hosts, func(host string) bool { return !amongServerNames(host, snis) }):
+		r.refuse(field("snis"), "server names are not compared, and these do not cover the route's hosts")
+	default:
 		k.left(field("snis"), "is not compared: the route matches requests by their host", "")
 		if len(m.hosts) == 0 {
 			m.hosts = snis
 		}
 	}
 	m.coverReferences()
-	if slices.ContainsFunc(m.hosts, func(host string) bool { return strings.Contains(host, ":") }) {
-		k.left(cmp.Or(field("hosts"), field("snis")), "is converted without ports: the route matches its hosts on every port", "use listener_ids to serve the route on one port")
-	}
+	k.checkPorts(r, cmp.Or(field("hosts"), field("snis")), m.hosts)
 	return m.normalized()
+}
+
+// amongServerNames reports whether a route's snis have a host, which may have a port or be a wildcard.
+func amongServerNames(host string, snis []string) bool {
+	host, _, _ = strings.Cut(strings.ToLower(host), ":")
+	return slices.ContainsFunc(snis, func(sni string) bool {
+		before, after, wildcard := strings.Cut(strings.ToLower(sni), "*")
+		if !wildcard {
+			return host == before
+		}
+		return len(host) > len(before+after) && strings.HasPrefix(host, before) && strings.HasSuffix(host, after)
+	})
+}
+
+// checkPorts refuses a route that has a host only on other ports than the public ones, since muster would serve it on all.
+func (k *kong) checkPorts(r *kongRoute, at *value, hosts []string) {
+	public, ports := map[string]bool{}, false
+	for _, host := range hosts {
+		name, port, found := strings.Cut(strings.ToLower(host), ":")
+		public[name], ports = public[name] || !found || port == "80" || port == "443", ports || found
+	}
+	switch {
+	case slices.Contains(slices.Collect(maps.Values(public)), false):
+		r.refuse(at, "a host has a port other than 80 and 443, and muster matches hosts on every port; `listener_ids` serves a route on one")
+	case ports:
+		k.left(at, "is converted without ports: the route matches its hosts on every port", "use listener_ids to serve the route on one port")
+	}
 }
 
 // kongConditions are the fields by which routes without an expression match HTTP requests.

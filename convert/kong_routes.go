@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/closed"
 	"github.com/musterhq/muster/internal/manual"
@@ -100,6 +101,7 @@ func (k *kong) writeRoute(service *musterv1.Service, r *kongRoute, keepsHost boo
 			k.closeRoute(route, "a path is not supported, since RE2 has no lookaround and no backreferences: "+p.fault.Error(), cmp.Or(r.get("paths"), r.value))
 		} else {
 			k.rewriteRequests(route, r.value, all, k.pathChanges(r, p))
+			inheritRewrite(service, route)
 		}
 		if p.needsRegex() && p.regex != "" {
 			p.vars = append(p.vars, []any{"uri", "~~", "^" + p.regex})
@@ -125,10 +127,29 @@ func (k *kong) writeRoute(service *musterv1.Service, r *kongRoute, keepsHost boo
 	}
 }
 
+// withoutForwardedPaths returns the changes that all routes make. Kong lets no client set these headers, so upstreams trust them.
+func withoutForwardedPaths() *requestChanges {
+	changes := &requestChanges{}
+	changes.headers.remove("X-Forwarded-Prefix")
+	changes.headers.remove("X-Forwarded-Path")
+	return changes
+}
+
+// inheritRewrite moves a route's proxy-rewrite to its service if it makes no other changes than all routes do.
+func inheritRewrite(service *musterv1.Service, route *musterv1.Route) {
+	const name = "proxy-rewrite"
+	common, err := structpb.NewStruct(listsOf(withoutForwardedPaths().config()).(map[string]any))
+	if err == nil && proto.Equal(route.GetPlugins()[name], common) {
+		service.Plugins[name] = common
+		delete(route.GetPlugins(), name)
+	}
+}
+
 // pathChanges returns how the path changes on the way to the service, and the header that has the
 // stripped part.
 func (k *kong) pathChanges(r *kongRoute, p *kongPath) *requestChanges {
-	changes := &requestChanges{regexURI: r.rewriting.of(p), pathLost: strings.ContainsAny(r.rewriting.base, "?$")}
+	changes := withoutForwardedPaths()
+	changes.regexURI, changes.pathLost = r.rewriting.of(p), strings.ContainsAny(r.rewriting.base, "?$")
 	const header = "X-Forwarded-Prefix"
 	switch {
 	case !r.rewriting.strip || p.prefix == "/":
@@ -137,7 +158,6 @@ func (k *kong) pathChanges(r *kongRoute, p *kongPath) *requestChanges {
 	case endsPath(p.regex):
 		changes.headers.set(header, "$uri")
 	default:
-		changes.headers.remove(header)
 		k.left(cmp.Or(r.get("paths"), r.value), "the upstream gets no "+header+" for a regular expression that does not end with $", "")
 	}
 	return changes

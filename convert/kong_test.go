@@ -225,6 +225,26 @@ func TestKong_DifferencesGetANote(t *testing.T) {
 	}
 }
 
+func TestKong_ARouteForOnePortOrServerNameIsNotPublished(t *testing.T) {
+	for fields, want := range map[string]bool{
+		`hosts: ["a.test:8444"]`:                     true,
+		`hosts: [b.test, "a.test:8444"]`:             true,
+		`expression: 'http.host == "a.test:8444"'`:   true,
+		`hosts: [a.test], snis: [internal.test]`:     true,
+		`hosts: ["*.test"], snis: [a.test]`:          true,
+		`hosts: ["a.test:80", "b.test:443"]`:         false,
+		`hosts: [A.test, "a.test:8444"]`:             false,
+		`hosts: ["a.test:443"], snis: [b.c, A.test]`: false,
+		`hosts: [a.test], snis: ["*.test"]`:          false,
+		`snis: [a.test]`:                             false,
+	} {
+		result := convertText(t, []byte("_format_version: '3.0'\nservices: [{host: s, routes: [{"+fields+"}]}]"))
+		if got := protection(result)["services[0].routes[0]"]["closed"]; got != want {
+			t.Errorf("%s: closed is %t: %v", fields, got, result.Problems)
+		}
+	}
+}
+
 func TestKong_GlobalLimitByServiceCountsEachService(t *testing.T) {
 	result := convertText(t, []byte("_format_version: '3.0'\nservices: [{host: a}, {host: b}]\nplugins: [{name: rate-limiting, config: {hour: 1, limit_by: service}}]"))
 	for _, r := range result.Resources {

@@ -43,7 +43,7 @@ and closed. With --strict, any note makes the exit code 2; the output is still w
 	cmd.Flags().StringVar(&reportFile, "report", "", "file to write the outcome of each object to, as JSON")
 	cmd.Flags().BoolVar(&strict, "strict", false, "exit with 2 unless everything is converted exactly")
 	cmd.Flags().BoolVar(&overwrite, "overwrite", false, "replace an existing output file or report")
-	cmd.Flags().BoolVar(&oldKong, "old-kong-defaults", false, "read omitted fields as Kong before 3.14: plain HTTP, credentials passed on, no certificate checks")
+	cmd.Flags().BoolVar(&oldKong, "old-kong-defaults", false, "read omitted fields as Kong before 3.14: plain HTTP, credentials passed on, no certificate checks, limits that fail open")
 	_ = cmd.MarkFlagFilename("report", "json")
 	_ = cmd.MarkFlagFilename("output-file", "yaml", "yml")
 	_ = cmd.RegisterFlagCompletionFunc("from", cobra.FixedCompletions(convert.Formats(), cobra.ShellCompDirectiveNoFileComp))
