@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"net"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -55,6 +56,8 @@ type Config struct {
 	LogDir string
 	// Logs, if set, has the other logs of the process. The gateway adds its own, and reports the losses of all.
 	Logs *logqueue.Set
+	// Failing has the dependencies that the settings of the process make unusable. The gateway reports them with its own.
+	Failing []*musterv1.FailingDependency
 	// RegistriesFile names the service registries that upstreams can follow, under the key `discovery` as in
 	// APISIX's config.yaml. Without it they have only DNS.
 	RegistriesFile string
@@ -208,7 +211,7 @@ func New(cfg Config) (*Gateway, error) {
 		FallbackStore: cfg.FallbackStore, WriteFallbackStore: cfg.WriteFallbackStore,
 		Paused: cfg.Paused, Successor: cfg.Successor, Hooks: cfg.Hooks, Timing: cfg.Timing, Logger: cfg.Logger, Handler: g,
 		FailingDependencies: func() []*musterv1.FailingDependency {
-			return append(g.admission.failing(), g.plugins.FailingDependencies()...)
+			return slices.Concat(g.admission.failing(), g.plugins.FailingDependencies(), cfg.Failing)
 		},
 		UpstreamHealth: g.upstreamHealth,
 		TrafficWatched: g.renewWatch,

@@ -5,10 +5,12 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/testwait"
 	"github.com/musterhq/muster/join"
 	"github.com/musterhq/muster/relay"
 )
@@ -163,6 +165,34 @@ func TestJoined_LearnsAServerThatIsAddedLater(t *testing.T) {
 	relay.await(t, "control stream open.*"+xds)
 }
 
+func TestFallbackStore_IsNotWrittenWithoutAKey(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	s3, err := fakeS3()
+	m.must(err)
+	t.Cleanup(s3.Close)
+	m.serverWithCA()
+	keys := map[string]string{"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret"}
+	for role, args := range map[string][]string{
+		"relay":      {"relay", "--data-dir", "r", "--xds-addr", "127.0.0.1:0", "--groups", "default"},
+		"data-plane": gatewayArgs("g", m.xds, "--fallback-store-write"),
+	} {
+		_, said, _ := background(t, m.dir, keys, append(args, "--join-token", m.token(role),
+			"--fallback-store", "s3://edge-config/prod", "--fallback-store-endpoint", s3.URL, "--insecure")...)
+		said.await(t, "cannot write to the fallback store.*set fallback_store_key_file, or fallback_store_plaintext")
+	}
+	testwait.Until(t, "the status names both writers", func() bool {
+		_, stdout, stderr := run(t, m.dir, m.vars, "dp", "status")
+		return strings.Count(stdout+stderr, "fallback-store ") == 2
+	})
+	at, err := openFakeS3(s3.URL)
+	m.must(err)
+	defer at.Close()
+	if objects, err := at.List(t.Context(), ""); err != nil || len(objects) > 0 {
+		t.Errorf("the bucket has %v, %v", objects, err)
+	}
+}
+
 func TestJoined_NewSiteStartsFromTheFallbackStore(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
@@ -177,7 +207,7 @@ func TestJoined_NewSiteStartsFromTheFallbackStore(t *testing.T) {
 			"--fallback-store", "s3://edge-config/prod", "--fallback-store-endpoint", s3.URL, "--insecure")...)
 		return said, stop
 	}
-	writer, stopWriter := start(m.token("relay"), "relay", "--data-dir", "r", "--xds-addr", "127.0.0.1:0", "--groups", "site")
+	writer, stopWriter := start(m.token("relay"), "relay", "--data-dir", "r", "--xds-addr", "127.0.0.1:0", "--groups", "site", "--fallback-store-plaintext")
 	writer.await(t, "configuration written to the fallback store")
 	token, wrong := m.token("data-plane", "-g", "site"), m.token("data-plane")
 	stopWriter()

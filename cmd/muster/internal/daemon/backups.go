@@ -56,8 +56,8 @@ func backupConfig(a *cmdline.App, v settingValues) (server.Backups, error) {
 	return b, err
 }
 
-func backupStore(v settingValues) StoreFlags {
-	return StoreFlags{
+func backupStore(v settingValues) *StoreFlags {
+	return &StoreFlags{
 		where: v["backup_store"], endpoint: v["backup_store_endpoint"], region: v["backup_store_region"],
 		caFile: v["backup_store_ca_file"], credentialsFile: v["backup_store_credentials_file"],
 	}

@@ -68,6 +68,7 @@ gateway without losing a request; see muster gateway reload.`,
 	fl.StringVar(&cfg.LogDir, "log-dir", "", "directory for the file-logger plugin's files; empty writes them to stdout")
 	fl.StringVar(&f.manifestFile, "fallback-store-manifest-key-file", "", "PEM file of public keys; configurations in the fallback store must be signed with one of them")
 	fl.BoolVar(&cfg.WriteFallbackStore, "fallback-store-write", false, "write the active configuration to the fallback store, as a backup gateway")
+	fl.BoolVar(&f.store.plaintext, "fallback-store-plaintext", false, storePlaintextHelp)
 	metricsFlags(fl, &cfg.MetricsIdleTime, &cfg.MetricsMaxSeries, "how long a series of request metrics is kept without a request, if its consumer is not one of the group")
 	limits.add(fl)
 	LabelFlag(fl, &labels)
@@ -121,6 +122,7 @@ gateway without losing a request; see muster gateway reload.`,
 			cfg.Metadata = map[string]any{wire.MetadataLabels: node.LabelMetadata(labels)}
 		}
 		cfg.RenewTLS, cfg.Insecure, cfg.CacheKey, cfg.FallbackStore = p.tls, p.insecure, p.cacheKey, p.store
+		cfg.Failing = f.store.failing
 		if cfg.CacheDir != "" {
 			cfg.CacheDir = a.Env.Path(cfg.CacheDir)
 		}

@@ -140,14 +140,15 @@ func relayConfig(ctx context.Context, a *cmdline.App, v settingValues) (cfg rela
 	if cfg.CacheKey, err = readCacheKey(a.Env, v["cache_key_file"]); err != nil {
 		return cfg, nil, err
 	}
-	cfg.FallbackStore, err = storeFlagsOf(v).open(a, cfg.ManifestKeys, true, cfg.Insecure || a.Insecure)
+	store := storeFlagsOf(v)
+	cfg.FailingDependencies = func() []*musterv1.FailingDependency { return append(a.Logs.Failing(), store.failing...) }
+	cfg.FallbackStore, err = store.open(a, cfg.ManifestKeys, true, cfg.Insecure || a.Insecure)
 	cfg.WriteFallbackStore = cfg.FallbackStore != nil
 	return cfg, keeper, err
 }
 
 // runRelay runs a relay until the command is interrupted. keeper may be nil.
 func runRelay(a *cmdline.App, cmd *cobra.Command, cfg relay.Config, keeper *join.Keeper) error {
-	cfg.FailingDependencies = a.Logs.Failing
 	r, err := relay.New(cfg)
 	if err != nil {
 		try := cmd.CommandPath() + " --help"

@@ -1,22 +1,30 @@
 package daemon
 
 import (
+	"context"
 	"crypto/ed25519"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
 
 	"github.com/spf13/pflag"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/dataplane/bucket"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 // StoreFlags are the flags of the fallback store. None is a secret.
 type StoreFlags struct {
 	where, endpoint, region, caFile, credentialsFile, keyFile string
+	// plaintext lets a writer without a key write.
+	plaintext bool
+	// failing is set by open for a writer that must not write.
+	failing []*musterv1.FailingDependency
 }
 
 const (
@@ -26,6 +34,7 @@ const (
 	storeCAHelp          = "PEM CAs to trust for the endpoint (default: the system's)"
 	storeCredentialsHelp = "AWS shared credentials file, profile default (or AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN)"
 	storeKeyHelp         = "file with a key of 16 bytes or more that encrypts the fallback store (or the key itself in MUSTER_FALLBACK_STORE_KEY)"
+	storePlaintextHelp   = "write the fallback store without a key; it then has every private key and credential in plaintext"
 )
 
 // Register adds the flags.
@@ -47,13 +56,14 @@ func storeSettings() []Setting {
 		{Key: "fallback_store_ca_file", Help: storeCAHelp},
 		{Key: "fallback_store_credentials_file", Help: storeCredentialsHelp},
 		{Key: "fallback_store_key_file", Help: storeKeyHelp},
+		{Key: "fallback_store_plaintext", Help: storePlaintextHelp, Fallback: "false", kind: boolSetting},
 	}
 }
 
-func storeFlagsOf(v settingValues) StoreFlags {
-	return StoreFlags{
+func storeFlagsOf(v settingValues) *StoreFlags {
+	return &StoreFlags{
 		where: v["fallback_store"], endpoint: v["fallback_store_endpoint"], region: v["fallback_store_region"], caFile: v["fallback_store_ca_file"],
-		credentialsFile: v["fallback_store_credentials_file"], keyFile: v["fallback_store_key_file"],
+		credentialsFile: v["fallback_store_credentials_file"], keyFile: v["fallback_store_key_file"], plaintext: v.bool("fallback_store_plaintext"),
 	}
 }
 
@@ -61,7 +71,7 @@ func storeFlagsOf(v settingValues) StoreFlags {
 const storeKeyEnv = "MUSTER_FALLBACK_STORE_KEY"
 
 // open returns the fallback store of the flags; nil if they name none.
-func (h StoreFlags) open(a *cmdline.App, keys []ed25519.PublicKey, writes, insecure bool) (*dataplane.FallbackStore, error) {
+func (h *StoreFlags) open(a *cmdline.App, keys []ed25519.PublicKey, writes, insecure bool) (*dataplane.FallbackStore, error) {
 	if h.where == "" {
 		return nil, nil
 	}
@@ -76,14 +86,29 @@ func (h StoreFlags) open(a *cmdline.App, keys []ed25519.PublicKey, writes, insec
 	if err != nil {
 		return nil, err
 	}
-	if writes && len(key) == 0 {
-		a.Say("Warning: the fallback store is not encrypted; anyone with access to the bucket can read the private keys in it. Set fallback-store-key-file.")
+	cfg := dataplane.FallbackStoreConfig{Store: at, Key: key, ManifestKeys: keys}
+	switch {
+	case h.plaintext && len(key) > 0:
+		return nil, cmdline.Usagef("fallback_store_plaintext cannot be combined with a key in a file or in %s", storeKeyEnv)
+	case writes && len(key) == 0 && !h.plaintext:
+		// The process starts anyway: it serves traffic, and may need the store's content to do so.
+		a.Say("Warning: %s.", errStoreKey)
+		cfg.Store = unwritable{at}
+		h.failing = []*musterv1.FailingDependency{{Kind: "fallback-store", Address: h.where, Cause: errStoreKey.Error(), Since: timestamppb.New(a.Env.Now())}}
 	}
-	return dataplane.NewFallbackStore(dataplane.FallbackStoreConfig{Store: at, Key: key, ManifestKeys: keys})
+	return dataplane.NewFallbackStore(cfg)
 }
 
+var errStoreKey = errors.New("the fallback store is not written without a key: set fallback_store_key_file, or fallback_store_plaintext")
+
+// unwritable is the store of a writer without a key. Each write fails, so that the log, the metrics and their alert show it.
+type unwritable struct{ dataplane.ObjectStore }
+
+// Put implements [dataplane.ObjectStore].
+func (unwritable) Put(context.Context, string, []byte) error { return errStoreKey }
+
 // bucket returns the bucket of a store; what names the store in errors.
-func (h StoreFlags) bucket(a *cmdline.App, what string, insecure bool) (*bucket.Bucket, error) {
+func (h *StoreFlags) bucket(a *cmdline.App, what string, insecure bool) (*bucket.Bucket, error) {
 	name, prefix, err := bucket.Parse(h.where)
 	if err != nil {
 		return nil, cmdline.Usagef("%s: %s", what, err)
@@ -112,7 +137,7 @@ func (h StoreFlags) bucket(a *cmdline.App, what string, insecure bool) (*bucket.
 }
 
 // check returns an error for the values that bucket would refuse, apart from files and credentials.
-func (h StoreFlags) check(a *cmdline.App, what string, insecure bool) error {
+func (h *StoreFlags) check(a *cmdline.App, what string, insecure bool) error {
 	if h.where == "" {
 		return nil
 	}
@@ -125,7 +150,7 @@ func (h StoreFlags) check(a *cmdline.App, what string, insecure bool) error {
 	return nil
 }
 
-func (h StoreFlags) usageError(a *cmdline.App, what string, insecure bool, err error) error {
+func (h *StoreFlags) usageError(a *cmdline.App, what string, insecure bool, err error) error {
 	try := a.Command + " --help"
 	if strings.HasPrefix(h.endpoint, "http:") && !insecure {
 		try = "an https endpoint; or --insecure, for one on this machine"
@@ -135,7 +160,7 @@ func (h StoreFlags) usageError(a *cmdline.App, what string, insecure bool, err e
 
 // OpenRequired returns the fallback store for reading, or an error if the flags name none. manifestFile has
 // the keys that verify its content, and may be empty.
-func (h StoreFlags) OpenRequired(a *cmdline.App, manifestFile string) (*dataplane.FallbackStore, error) {
+func (h *StoreFlags) OpenRequired(a *cmdline.App, manifestFile string) (*dataplane.FallbackStore, error) {
 	if h.where == "" {
 		return nil, cmdline.Usagef("--fallback-store s3://BUCKET/PREFIX is required")
 	}
