@@ -1,6 +1,7 @@
 package overlap
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"maps"
@@ -21,6 +22,7 @@ type Route struct {
 	Written bool
 
 	service        *musterv1.Service
+	upstream       *musterv1.Upstream // nil without one
 	match          match
 	guards, global guard.Set
 	// inert is set for a route that passes no request on: it is closed, or only responds to preflights.
@@ -42,8 +44,12 @@ func NewRoute(r *musterv1.Resource, get func(resource.Key) *musterv1.Resource, g
 	}
 	preflights := slices.Equal(route.GetMethods(), []string{"OPTIONS"}) &&
 		route.GetUpstream() == nil && service.GetUpstream() == nil && route.GetUpstreamId()+service.GetUpstreamId() == ""
+	shared := func(id string) *musterv1.Upstream {
+		return get(resource.Key{Kind: musterv1.Kind_KIND_UPSTREAM, ID: id}).GetUpstream()
+	}
+	upstream := cmp.Or(route.GetUpstream(), shared(route.GetUpstreamId()), service.GetUpstream(), shared(service.GetUpstreamId()))
 	return &Route{
-		Route: route, service: service, match: matchOf(route, service), guards: guard.Of(r, get).Plugins(), global: global,
+		Route: route, service: service, upstream: upstream, match: matchOf(route, service), guards: guard.Of(r, get).Plugins(), global: global,
 		inert: preflights || closed.Is(plugins), mocks: plugins[closed.Plugin] != nil && plugins[closed.Plugin].GetFields()["_meta"] == nil,
 	}
 }
@@ -54,6 +60,21 @@ func (r *Route) lacks(other *Route) []string {
 		return nil
 	}
 	return other.guards.AvoidedBy(r.guards, r.global)
+}
+
+// sharesNodes reports whether two routes have the same upstream, the same service of a registry, or a node in common.
+func (r *Route) sharesNodes(other *Route, work *int) bool {
+	a, b := r.upstream, other.upstream
+	if a == nil || a == b {
+		return a != nil
+	}
+	if a.GetServiceName() != "" {
+		return a.GetServiceName() == b.GetServiceName() && a.GetDiscoveryType() == b.GetDiscoveryType()
+	}
+	*work += len(a.GetNodes()) * len(b.GetNodes())
+	return slices.ContainsFunc(a.GetNodes(), func(x *musterv1.Node) bool {
+		return slices.ContainsFunc(b.GetNodes(), func(y *musterv1.Node) bool { return x.GetHost() == y.GetHost() && x.GetPort() == y.GetPort() })
+	})
 }
 
 // called returns what users know the route as, in a message that is also about another.
@@ -86,6 +107,7 @@ const (
 const (
 	tieHint    = "give the route that should get them a higher priority"
 	bypassHint = tieHint + ", or add the guard"
+	hostHint   = "add the guard, or give the guarded route that host too; if the requests need no guard there, give this route the higher priority"
 )
 
 // IsTie reports whether a problem has the hint of a [Tie].
@@ -98,7 +120,7 @@ func Ties(problems resource.Problems) resource.Problems {
 
 // IsBypass reports whether a problem is that of a [Tie] by which the change lets requests avoid a guard. Its object is
 // the route that gets them.
-func IsBypass(p resource.Problem) bool { return p.Hint == bypassHint }
+func IsBypass(p resource.Problem) bool { return p.Hint == bypassHint || p.Hint == hostHint }
 
 // Tolerated returns a tie's problem as one for which [IsBypass] does not hold.
 func Tolerated(p resource.Problem) resource.Problem {
@@ -156,24 +178,39 @@ func (f *Finder) Compare(before, after []Entry) {
 }
 
 // CompareHosts notes if a route for a host lacks a guard of one for a wider host or for none, whose path it shares. As in APISIX it gets the
-// requests at any priority, so the finding is neither a tie nor a bypass for [IsTie] and [IsBypass].
-func (f *Finder) CompareHosts(host string, winner, loser Entry) {
+// requests at any priority, so the finding is no tie for [IsTie]. It is a bypass if the change opens a way to the guarded route's own nodes, unless
+// a higher priority says that this is meant. had returns the entries that the host had for the winner's paths before the change.
+func (f *Finder) CompareHosts(host string, winner, loser Entry, had func() []Entry) {
 	at := loser
 	if winner.Written {
 		at = winner
 	}
-	if _, found := f.ties[at.GetId()]; found || !at.Written || winner.mocks || winner.Route == loser.Route {
+	known, found := f.ties[at.GetId()]
+	if known.severity == bypass || !at.Written || winner.mocks || winner.Route == loser.Route {
 		return
 	}
 	if f.optional += winner.match.cost(&loser.match); f.optional > maxWork || !winner.match.meets(&loser.match) {
 		return
 	}
-	if lacks := winner.lacks(loser.Route); len(lacks) > 0 {
-		hint := "add the guard, or give the guarded route the host " + host + " too"
-		if host == "*" {
-			hint = "add the guard, or remove the host * and use priorities"
-		}
-		f.keep(Tie{at, fmt.Sprintf("%s has the host %s, so it gets requests of %s without %s", winner.called(loser), host, loser.called(winner), strings.Join(lacks, ", ")), hint, unguarded})
+	lacks := winner.lacks(loser.Route)
+	if len(lacks) == 0 {
+		return
+	}
+	meant := resource.RoutePriority(winner.Route.Route) > resource.RoutePriority(loser.Route.Route)
+	exposed := func(was Entry) bool {
+		f.optional += was.match.cost(&winner.match)
+		return !was.mocks && was.match.covers(&winner.match, &loser.match) && len(common(lacks, was.lacks(loser.Route))) == len(lacks) &&
+			(loser.Written || was.sharesNodes(loser.Route, &f.optional)) // both may move to other nodes
+	}
+	message := fmt.Sprintf("%s has the host %s, so it gets requests of %s without %s", winner.called(loser), host, loser.called(winner), strings.Join(lacks, ", "))
+	switch {
+	case winner.Written && !meant && winner.sharesNodes(loser.Route, &f.optional) && !slices.ContainsFunc(had(), exposed):
+		f.keep(Tie{at, message, hostHint, bypass})
+	case found:
+	case host == "*":
+		f.keep(Tie{at, message, "add the guard, or remove the host * and use priorities", unguarded})
+	default:
+		f.keep(Tie{at, message, "add the guard, or give the guarded route the host " + host + " too", unguarded})
 	}
 }
 

@@ -16,6 +16,9 @@ const maxHostSteps = 100_000
 type hostComparison struct {
 	tree   tree
 	routes *routeReader
+	// earlier and earlierRoutes are the same before the change.
+	earlier       tree
+	earlierRoutes *routeReader
 	// written are the placements that the change is about.
 	written []*placement
 
@@ -130,13 +133,25 @@ func (c *hostComparison) compareAt(l tier, loser *placement, finder *overlap.Fin
 		}
 		// A route for * differs from one without hosts in nothing but its precedence, so the same path counts too.
 		if order := strings.Compare(string(appendPathOrder(nil, winner.pattern)), own); order > 0 || (order == 0 && l == "*") {
-			finder.CompareHosts(l, c.entry(winner), c.entry(loser))
+			finder.CompareHosts(l, c.entry(winner), c.entry(loser), func() []overlap.Entry { return c.covering(l, winner) })
 		}
 		// The guarded route itself may have this host too.
 		if (winner.route == loser.route && winner.pattern == loser.pattern) || (!winner.conditional && winner.covers(loser.pattern)) {
 			return
 		}
 	}
+}
+
+// covering returns the entries that a tier had for all paths of a placement before the change.
+func (c *hostComparison) covering(l tier, p *placement) []overlap.Entry {
+	var found []*placement
+	for _, path := range ancestors(p.node()) {
+		if n, exists := c.earlier.nodeAt(l, path); exists {
+			c.steps += len(n.places)
+			found = append(found, n.places...)
+		}
+	}
+	return c.earlierRoutes.entries(slices.DeleteFunc(found, func(was *placement) bool { return !was.covers(p.pattern) }))
 }
 
 // covers reports whether the pattern is known to match all paths of another.

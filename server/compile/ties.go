@@ -28,7 +28,7 @@ func (t *txn) warnOfTies() {
 		}
 	}
 	crowded := map[[2]string]*placement{}
-	hosts := hostComparison{tree: t.after, routes: after}
+	hosts := hostComparison{tree: t.after, routes: after, earlier: t.from.tree, earlierRoutes: before}
 	for id := range ids {
 		route, _ := t.routes.Get([]byte(id))
 		for _, p := range route.placements {

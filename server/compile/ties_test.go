@@ -263,3 +263,28 @@ func TestNext_WarnsOfAWiderPathForAHostThatLacksAGuard(t *testing.T) {
 		}
 	}
 }
+
+func TestHosts_ANewWayToGuardedNodesIsABypass(t *testing.T) {
+	const key, nodes = ", plugins: {key-auth: {}}", `upstream: {nodes: {"10.0.0.1:80": 1}}`
+	const open, admin = "{id: all, host: a.test, uri: /*, ", "{id: admin, uri: /admin/*, " + nodes
+	const guarded = admin + key + "}, "
+	for name, c := range map[string]struct {
+		before, after string
+		bypass        bool
+	}{
+		"a new route":        {guarded, guarded + open + nodes + "}", true},
+		"both are new":       {"", guarded + open + nodes + "}", true},
+		"one node in common": {guarded, guarded + open + `upstream: {nodes: {"10.0.0.2:80": 1, "10.0.0.1:80": 1}}}`, true},
+		"a lost guard":       {guarded + open + nodes + key + "}", guarded + open + nodes + "}", true},
+		"new nodes":          {guarded + open + "upstream: {nodes: []}}", guarded + open + nodes + "}", true},
+		"other nodes":        {guarded, guarded + open + `upstream: {nodes: {"10.0.0.1:81": 1}}}`, false},
+		"a higher priority":  {guarded, guarded + open + nodes + ", priority: 1}", false},
+		"a new guard":        {admin + "}, " + open + nodes + "}", guarded + open + nodes + "}", false},
+		"a harmless edit":    {guarded + open + nodes + "}", guarded + open + nodes + ", desc: x}", false},
+	} {
+		ties := tiesOf(t, "routes: ["+c.before+"]", "routes: ["+c.after+"]")
+		if slices.ContainsFunc(ties, overlap.IsBypass) != c.bypass {
+			t.Errorf("%s: got %v", name, ties)
+		}
+	}
+}
