@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/disk"
+	nodeinfo "github.com/musterhq/muster/internal/node"
 	"github.com/musterhq/muster/internal/quiet"
 	"github.com/musterhq/muster/internal/release"
 	"github.com/musterhq/muster/internal/sleep"
@@ -48,6 +49,7 @@ type Client struct {
 	floorLost   bool    // the floor on disk is not known
 	unsaved     unsaved // zero while the disk is up to date
 	floor       version // the highest version that was ever in service
+	regrouping  bool    // the next stream names no version, because the server has another group for the name
 	// skippedTypes are types over which an upstream without Manifests ends streams, with the
 	// end of the time for which the client does not subscribe to them.
 	skippedTypes map[string]time.Time
@@ -166,6 +168,9 @@ func (c *Client) nodeAt(v version) *corev3.Node {
 	node := proto.CloneOf(c.node)
 	if v.Epoch != 0 {
 		node.Metadata.Fields[wire.MetadataVersion] = structpb.NewStringValue(v.String())
+		if held := c.State().Manifest().GetGroup(); held != "" && followsName(&c.cfg) {
+			node.Metadata.Fields[nodeinfo.MetadataHeldGroup] = structpb.NewStringValue(held)
+		}
 	}
 	if len(c.picker.servers) > 1 || c.cfg.Timing.Rebalance < 0 {
 		node.ClientFeatures = append(node.ClientFeatures, wire.ChoosesServer)
@@ -259,6 +264,11 @@ func (c *Client) Run(ctx context.Context) error {
 			c.resumed = false
 			result = c.stream(ctx, server, fresh, byName)
 			kept = result.fromStore
+			if c.regrouping = !c.regrouping && result.lasted == 0 && status.Code(result.err) == nodeinfo.OtherGroup; c.regrouping {
+				c.log.Info("the group's name leads to another group", "server", server, "reason", result.err)
+				fresh, moveTo = true, server
+				continue
+			}
 		}
 		if ctx.Err() != nil {
 			return nil
@@ -498,17 +508,11 @@ func (c *Client) dropEarlierGroup(ctx context.Context) {
 		return
 	}
 	c.state.Store(emptyState())
-	c.floor, c.retained, c.unsaved = version{}, emptyState(), unsaved{}
+	c.retained, c.unsaved = emptyState(), unsaved{}
 	c.mu.Lock()
 	c.status = Status{Since: c.status.Since, LastError: c.status.LastError}
 	c.mu.Unlock()
-	if c.cache != nil {
-		c.writes++                    // a gap, so that the next write is whole
-		_ = c.files.Do(func() error { // the disk's status shows a hang
-			c.cache.discardFloor()
-			return nil
-		})
-	}
+	c.discardFloor()
 }
 
 // checkCached checks a configuration on disk before it is served.

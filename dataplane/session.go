@@ -220,7 +220,7 @@ func (s *session) receiveManifest(h *pendingResponse, resp *discoveryv3.DeltaDis
 		h.err = fmt.Errorf("manifest: %w", err)
 		return step{acknowledge: []*pendingResponse{h}, wait: s.wait()}
 	}
-	if at := wire.NewVersion(m.GetEpoch(), m.GetRevision()); at.Less(s.floor) {
+	if at := wire.NewVersion(m.GetEpoch(), m.GetRevision()); at.Less(s.floor) && !succeeds(s.cfg, m, s.applied.Manifest()) {
 		return step{leave: fmt.Errorf("%w: it offers version %d.%d, the newest in service was %d.%d", errBehind,
 			at.Epoch, at.Revision, s.floor.Epoch, s.floor.Revision)}
 	}

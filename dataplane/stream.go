@@ -153,7 +153,11 @@ func (c *Client) converse(ctx context.Context, w openStream, responses <-chan re
 	requests := s.requests()
 	defer func() { r.missingType = missingType(requests, answered, r.err) }()
 	if len(requests) > 0 {
-		requests[0].Node = c.nodeAt(s.floor.Max(wire.NewVersion(s.applied.Epoch(), s.applied.Revision())))
+		held := s.floor.Max(wire.NewVersion(s.applied.Epoch(), s.applied.Revision()))
+		if c.regrouping {
+			held = version{}
+		}
+		requests[0].Node = c.nodeAt(held)
 	}
 	p := newProgress(&w.conn.traffic.both) // with the requests, which may still be on their way when send returns
 	if r.fromStore, r.err = c.send(w, requests...); r.fromStore != nil || r.err != nil {
@@ -277,6 +281,11 @@ func (c *Client) applyReceived(ctx context.Context, s *session) []*pendingRespon
 	}
 	if s.applied == u.Previous {
 		return acks
+	}
+	if succeeds(&c.cfg, s.applied.Manifest(), u.Previous.Manifest()) {
+		c.discardFloor()
+		c.floor = wire.NewVersion(u.Epoch, u.Revision)
+		s.floor = c.floor
 	}
 	c.log.Debug("configuration in service", "epoch", u.Epoch, "revision", u.Revision)
 	if !c.cfg.WriteAhead {

@@ -1,10 +1,12 @@
 package relay
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/dataplane"
 	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -135,8 +137,7 @@ func TestRelay_DataPlanesFollowTheNameOfAGroup(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.groupNamed("g-2", "prod")
-	c.service("g-2", "new", 2000)
-	c.service("g-2", "new", 2001) // the data plane has the empty revision 2
+	c.service("g-2", "new", 2001)
 	testwait.Until(t, "it has come to the group that has the name", p.has("new"))
 	// What was taken for the deleted group meanwhile is not the other one's.
 	l.set(true, false)
@@ -153,6 +154,48 @@ func TestRelay_DataPlanesFollowTheNameOfAGroup(t *testing.T) {
 		if is := g.client.State().Manifest().GetGroup(); is != g.id {
 			t.Errorf("%s is served the configuration of %s", g.id, is)
 		}
+	}
+}
+
+func TestDataPlane_FollowsANameToALowerRevisionButNeverBack(t *testing.T) {
+	t.Parallel()
+	c := newCentre(t)
+	rename := func(id, name string) {
+		if _, err := c.srv.Admin().UpdateGroup(c.as(), &musterv1.UpdateGroupRequest{Group: &musterv1.Group{Id: id, Name: name}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	dir := t.TempDir()
+	var p *plane
+	restart := func() {
+		if p != nil {
+			_ = p.run.stop()
+		}
+		p = newPlane(t, "p", "prod", []string{c.addr()}, func(cfg *dataplane.Config) { cfg.CacheDir = dir })
+	}
+	c.groupNamed("g-0", "first")
+	c.service("g-0", "first", 1001)
+	c.groupNamed("g-1", "prod")
+	for port := range 5 {
+		c.service("g-1", fmt.Sprint("old", port), 1001)
+	}
+	restart()
+	testwait.Until(t, "it is served", p.has("old4"))
+	rename("g-1", "legacy")
+	c.groupNamed("g-2", "prod")
+	c.service("g-2", "new", 2001)
+	restart()
+	testwait.Until(t, "it has the later group", func() bool { return p.has("new")() && !p.has("old4")() && p.Status().Unsaved == nil })
+	restart() // the floor on disk must be the later group's
+	c.service("g-2", "more", 2002)
+	testwait.Until(t, "it follows that group", p.has("more"))
+
+	rename("g-2", "other")
+	rename("g-0", "prod")
+	restart()
+	testwait.Until(t, "it refuses the earlier group", func() bool { return strings.Contains(fmt.Sprint(p.Status().LastError), "behind this data plane") })
+	if !p.has("more")() {
+		t.Errorf("it has %s", text(p.State()))
 	}
 }
 

@@ -23,6 +23,14 @@ import (
 // The oldest supported Envoy.
 const oldestMajor, oldestMinor = 1, 38
 
+// checkHeldGroup refuses a data plane that would wait for a revision of another group than the one that it gets here.
+func checkHeldGroup(n *corev3.Node, group string, has, served wire.Version) error {
+	if held := metadata(n, node.MetadataHeldGroup); held != "" && held != group && has.Epoch == served.Epoch && served.Less(has) {
+		return status.Errorf(node.OtherGroup, "the data plane has a version of group %q, and its name now leads to group %q", held, group)
+	}
+	return nil
+}
+
 // clientOf describes the client of a node.
 func clientOf(node *corev3.Node, delta bool) (session.Client, error) {
 	c := session.Client{Agent: agentOf(node), Delta: delta}

@@ -260,6 +260,10 @@ func (st *stream) begin(b []byte) error {
 		st.srv.metrics.refused(reasonDenied)
 		return err
 	}
+	if err := checkHeldGroup(node, group, c.Version, feed.Current().Version()); err != nil {
+		feed.Close()
+		return err
+	}
 	if info.Relay && Proxyless(node) {
 		st.method += " " + wire.ClientGRPC // beside the relay's stream for all others
 	}
