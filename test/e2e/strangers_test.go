@@ -91,7 +91,7 @@ func (s *stranger) expect(t *testing.T, client string, trusted bool, provoke fun
 // groupClients has the TLS clients that a group configures. A name begins with the plugin, if there is one.
 //
 // A value has the fields of a route or, after a line break, sections of a file. $PORT is that of the peer, $FREE a free one,
-// and $CA(FIELD) the field with the peer's CA, or nothing.
+// $BACKEND that of a plain server, and $CA(FIELD) the field with the peer's CA, or nothing.
 func groupClients() map[string]string {
 	const (
 		url   = `"https://localhost:$PORT"`
@@ -130,12 +130,15 @@ func groupClients() map[string]string {
 		"openid-connect keys": `bearer_only: true, client_id: a, discovery: "https://localhost:$PORT/.well-known/openid-configuration", jwks_uri: ` + url +
 			`, claim_validator: {issuer: {valid_issuers: [issuer]}}, $CA(ssl_ca)`,
 		"openid-connect introspection": `bearer_only: true, client_id: a, client_secret: b, introspect: true, introspection_endpoint: ` + url + `, $CA(ssl_ca)`,
-		"otlp-logger":                  `uri: ` + url + `, batch_max_size: 1, $CA(ssl_ca)`,
-		"proxy-mirror":                 `host: ` + url + `, $CA(ssl_ca)`,
-		"syslog":                       tcp,
-		"tcp-logger":                   tcp,
-		"traffic-split":                `rules: [{weighted_upstreams: [{upstream: {scheme: https, ` + named + `}}]}]`,
-		"zipkin":                       `endpoint: ` + url + `, sample_ratio: 1, $CA(ssl_ca)`,
+		"openid-connect login": `client_id: a, client_secret: b, discovery: "https://localhost:$PORT/.well-known/openid-configuration", token_endpoint: ` + url +
+			`, authorization_endpoint: "https://login.test/", jwks_uri: "http://127.0.0.1:$BACKEND/", redirect_uri: /$PORT/back, logout_path: /$PORT/out` +
+			`, claim_validator: {issuer: {valid_issuers: [issuer]}}, $CA(ssl_ca)`,
+		"otlp-logger":   `uri: ` + url + `, batch_max_size: 1, $CA(ssl_ca)`,
+		"proxy-mirror":  `host: ` + url + `, $CA(ssl_ca)`,
+		"syslog":        tcp,
+		"tcp-logger":    tcp,
+		"traffic-split": `rules: [{weighted_upstreams: [{upstream: {scheme: https, ` + named + `}}]}]`,
+		"zipkin":        `endpoint: ` + url + `, sample_ratio: 1, $CA(ssl_ca)`,
 	} {
 		clients[name] = "plugins: {" + strings.Fields(name)[0] + ": {" + config + "}}"
 	}
@@ -197,7 +200,13 @@ func TestStrangers_DataPlanesTrustNone(t *testing.T) {
 					t.Fatal(err)
 				}
 				for client, peer := range peers {
-					peer.expect(t, client, c.trusted, func() { provoke(t.Context(), p, peer, stream) })
+					peer.expect(t, client, c.trusted, func() {
+						if client == "openid-connect login" {
+							returnFromLogin(t.Context(), p, peer)
+						} else {
+							provoke(t.Context(), p, peer, stream)
+						}
+					})
 				}
 			})
 		}
@@ -217,9 +226,9 @@ func strangersConfig(t *testing.T, pair testcert.Pair, ca, free string) (string,
 		if ca == "" {
 			text = caField.ReplaceAllString(text, "")
 		}
-		text = strings.NewReplacer("$PORT", peers[client].port, "$FREE", free).Replace(caField.ReplaceAllString(text, "${1}: "+strconv.Quote(ca)))
+		text = strings.NewReplacer("$PORT", peers[client].port, "$FREE", free, "127.0.0.1:$BACKEND", backend.Listener.Addr().String()).Replace(caField.ReplaceAllString(text, "${1}: "+strconv.Quote(ca)))
 		fields, section, _ := strings.Cut(text, "\n")
-		routes += fmt.Sprintf("- {id: r%s, service_id: all, uri: /%[1]s, %s}\n", peers[client].port, cmp.Or(fields, "desc: none"))
+		routes += fmt.Sprintf("- {id: r%s, service_id: all, uris: [/%[1]s, /%[1]s/*], %s}\n", peers[client].port, cmp.Or(fields, "desc: none"))
 		sections.WriteString(section + "\n")
 	}
 	return routes + sections.String(), peers
@@ -235,4 +244,26 @@ func provoke(ctx context.Context, p *plane, peer *stranger, stream string) {
 		_, _ = conn.Read(make([]byte, 1)) // until the data plane has given up on its node
 		_ = conn.Close()
 	}
+}
+
+// returnFromLogin begins a browser's login at the route of a peer, and comes back with a code without visiting the provider.
+func returnFromLogin(ctx context.Context, p *plane, peer *stranger) {
+	get := func(path string, cookies []*http.Cookie) (location string, set []*http.Cookie) {
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.gate.HTTP+"/"+peer.port+path, nil)
+		if err != nil {
+			return "", nil
+		}
+		req.Host, req.Close = "localhost", true
+		for _, cookie := range cookies {
+			req.AddCookie(cookie)
+		}
+		resp, err := http.DefaultTransport.RoundTrip(req)
+		if err != nil {
+			return "", nil
+		}
+		defer resp.Body.Close()
+		return resp.Header.Get("Location"), resp.Cookies()
+	}
+	location, cookies := get("", nil)
+	get("/back?code=a&"+regexp.MustCompile(`state=[^&]*`).FindString(location), cookies)
 }

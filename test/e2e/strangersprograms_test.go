@@ -4,10 +4,18 @@ package e2e
 
 import (
 	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
 	"fmt"
+	"net/http/httptest"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -15,13 +23,18 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/musterhq/muster/cmd/muster/login"
 	"github.com/musterhq/muster/internal/testcert"
+	"github.com/musterhq/muster/internal/testregistry"
+	"github.com/musterhq/muster/join"
+	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/test/e2e/control"
 	"github.com/musterhq/muster/test/e2e/ports"
 )
 
 // programClient is a TLS client that a program's settings configure. In all its texts, $PEER is the host and port of the peer, $URL its URL,
 // and $DIR a directory with the files. own.pem is a certificate with its key, and ca.pem the CA that the client is given.
+// $CONSUL is the URL of a registry that lists the peer as the service a.
 type programClient struct {
 	// args start the program. `dev` and `server` get their ports and directories from the test.
 	args string
@@ -33,6 +46,8 @@ type programClient struct {
 	system bool
 	// request says that the client needs a request to the gateway.
 	request bool
+	// member says that both certificates are those of a cluster's servers. $TOKEN is then a join token for the CA.
+	member bool
 }
 
 func programClients(t *testing.T) map[string]programClient {
@@ -58,6 +73,15 @@ func programClients(t *testing.T) map[string]programClient {
 		"gateway":      {args: gateway + servers},
 		"agent":        {args: "agent --xds-addr 127.0.0.1:0" + servers},
 		"relay":        {args: "relay --xds-addr 127.0.0.1:0 --insecure" + servers},
+		"join token":   {args: gateway + " --join-token $TOKEN --data-dir $DIR/data --ops-addr=", member: true},
+		"raft": {
+			args:   "server --raft-addr 127.0.0.1:0 --servers $PEER --servers-ca-file $DIR/ca.pem --servers-cert-file $DIR/own.pem --servers-key-file $DIR/own.pem --bootstrap=false",
+			member: true,
+		},
+		"discovered node": {
+			args: "dev --registries-file $DIR/file", file: `discovery: {consul: {servers: ["$CONSUL"], token: a}}`, system: true, request: true,
+			command: "apply -", input: "routes: [{id: a, uri: /a, upstream: {service_name: a, discovery_type: consul, scheme: https, tls: {sni: localhost}}}]",
+		},
 		"fallback store": {args: gateway + " --servers $PEER --ops-addr= --fallback-store s3://bucket/a --fallback-store-endpoint $URL --fallback-store-ca-file $DIR/ca.pem" +
 			" --fallback-store-key-file $DIR/own.pem"},
 		"backup store": {args: "server --backup-store s3://bucket/a --backup-store-endpoint $URL --backup-store-ca-file $DIR/ca.pem --backup-interval 10s --backup-recipient " +
@@ -103,11 +127,18 @@ func TestStrangers_ProgramsTrustNone(t *testing.T) {
 		for _, trusted := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, "/trusted=", trusted), func(t *testing.T) {
 				t.Parallel()
+				peer, own := peer, own
+				if client.member {
+					peer, own = memberPair(t, "b"), memberPair(t, "a")
+				}
 				s, dir, ca := startStranger(t, peer), t.TempDir(), own.Cert
 				if trusted {
 					ca = peer.Cert
 				}
-				expand := strings.NewReplacer("$PEER", "localhost:"+s.port, "$URL", "https://localhost:"+s.port, "$DIR", dir).Replace
+				block, _ := pem.Decode([]byte(ca))
+				token := join.Token{Authority: sha256.Sum256(block.Bytes), Servers: []string{"localhost:" + s.port}}
+				expand := strings.NewReplacer("$PEER", "localhost:"+s.port, "$URL", "https://localhost:"+s.port, "$DIR", dir,
+					"$TOKEN", token.String(), "$CONSUL", consulWith(t, s)).Replace
 				for file, text := range map[string]string{"file": expand(client.file), "ca.pem": ca, "own.pem": own.Cert + own.Key, "key": programKey} {
 					if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600); err != nil {
 						t.Fatal(err)
@@ -117,6 +148,49 @@ func TestStrangers_ProgramsTrustNone(t *testing.T) {
 			})
 		}
 	}
+}
+
+// TestStrangers_LoginTrustsNone has the client of `muster login` connect to the provider that a server names. A real server would
+// connect there itself.
+func TestStrangers_LoginTrustsNone(t *testing.T) {
+	t.Parallel()
+	peer := testcert.New(t, time.Hour, "stranger", "localhost")
+	for ca, trusted := range map[string]bool{"": false, testcert.New(t, time.Hour, "other").Cert: false, peer.Cert: true} {
+		s := startStranger(t, peer)
+		s.expect(t, "muster login", trusted, func() {
+			_, _ = login.Begin(t.Context(), &musterv1.GetIdentityProviderResponse{Issuer: "https://localhost:" + s.port, ClientId: "a", Ca: ca})
+		})
+	}
+}
+
+// memberPair returns a self-signed certificate with the identity of a server.
+func memberPair(t *testing.T, id string) testcert.Pair {
+	t.Helper()
+	pair := testcert.New(t, time.Hour, id, "localhost")
+	loaded, err := tls.X509KeyPair([]byte(pair.Cert), []byte(pair.Key))
+	if err != nil {
+		t.Fatal(err)
+	}
+	template := loaded.Leaf
+	template.URIs = []*url.URL{{Scheme: "spiffe", Host: "strangers.test", Path: "/server/" + id}}
+	cert, err := x509.CreateCertificate(rand.Reader, template, template, template.PublicKey, loaded.PrivateKey)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pair.Cert = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}))
+	return pair
+}
+
+// consulWith starts a registry that lists a peer as the service a for the token a, and returns its URL.
+func consulWith(t *testing.T, peer *stranger) string {
+	t.Helper()
+	port, _ := strconv.Atoi(peer.port)
+	consul := testregistry.NewConsul()
+	consul.Grant("a", testregistry.Rights{Nodes: true, Services: []string{"a"}})
+	consul.Set("a", testregistry.ConsulInstance{NodeAddress: "127.0.0.1", Port: port})
+	server := httptest.NewServer(consul)
+	t.Cleanup(server.Close)
+	return server.URL
 }
 
 const programKey = "key-of-the-strangers-test"
@@ -134,8 +208,8 @@ func (c programClient) start(t *testing.T, dir string, expand func(string) strin
 	case "dev":
 		args = append(args, "--data-dir", filepath.Join(dir, "data"), "--listen-offset", strconv.Itoa(offset), "--api-key", programKey)
 	case "server":
-		args = append(args, "--data-dir", filepath.Join(dir, "data"), "--server-id", "a", "--bootstrap", "--insecure",
-			"--admin-addr", admin, "--xds-addr", "127.0.0.1:0", "--raft-addr=", "--ops-addr=")
+		args = slices.Insert(args, 1, "--data-dir", filepath.Join(dir, "data"), "--server-id", "a", "--bootstrap", "--insecure",
+			"--admin-addr", admin, "--xds-addr", "127.0.0.1:0", "--raft-addr=", "--ops-addr=") // the client's own flags win
 	}
 	env := []string{"HOME=" + dir, "MUSTER_API_KEY=" + programKey, "AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=b"}
 	if c.system {
