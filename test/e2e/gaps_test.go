@@ -47,7 +47,7 @@ func (g guardedGroup) file(node string) string {
 			lists[list] = append(lists[list], fmt.Sprintf(format, args...))
 		}
 	}
-	for name, match := range map[string]string{"shop": "host: shop.test, uri: /*", "admin": "host: shop.test, uri: /admin/*", "any": "uri: /admin/*"} {
+	for name, match := range map[string]string{"shop": "host: shop.test, uri: /*, priority: 1", "admin": "host: shop.test, uri: /admin/*", "any": "uri: /admin/*"} {
 		add("routes", name, "{id: %s, %s, upstream: {nodes: {%q: 1}}, plugins: {%s}}", name, match, node, g[name])
 	}
 	for _, name := range []string{"ann", "bob"} {
