@@ -26,6 +26,8 @@ type match struct {
 	loose []string
 	// addresses is empty for any client.
 	addresses []netip.Prefix
+	// byPath is set if a condition is about the path, which may then be any part of what the route's uris match.
+	byPath bool
 	// size estimates the cost of a comparison.
 	size int
 }
@@ -71,7 +73,7 @@ func (m *match) add(vars []resource.Condition) {
 			continue
 		}
 		text, holds := conditionText(c)
-		m.conditions[text] = holds
+		m.conditions[text], m.byPath = holds, m.byPath || aboutPath(c)
 		if !holds || c.Value == nil || (c.Op != "==" && c.Op != "~=" && c.Op != "in") {
 			m.loose = append(m.loose, text)
 			continue
@@ -82,6 +84,10 @@ func (m *match) add(vars []resource.Condition) {
 		}
 		m.allow(variableOf(c), values)
 	}
+}
+
+func aboutPath(c resource.Condition) bool {
+	return c.Var == "uri" || c.Var == "request_uri" || slices.ContainsFunc(c.All, aboutPath)
 }
 
 func variableOf(c resource.Condition) string {

@@ -204,7 +204,7 @@ func (f *Finder) CompareHosts(host string, winner, loser Entry, had func() []Ent
 	}
 	message := fmt.Sprintf("%s has the host %s, so it gets requests of %s without %s", winner.called(loser), host, loser.called(winner), strings.Join(lacks, ", "))
 	switch {
-	case winner.Written && !meant && winner.sharesNodes(loser.Route, &f.optional) && !slices.ContainsFunc(had(), exposed):
+	case winner.Written && !meant && !winner.match.byPath && winner.sharesNodes(loser.Route, &f.optional) && !slices.ContainsFunc(had(), exposed):
 		f.keep(Tie{at, message, hostHint, bypass})
 	case found:
 	case host == "*":

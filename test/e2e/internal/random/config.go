@@ -71,10 +71,15 @@ func Credentials(username string) string {
 }
 
 func (w *writer) route(name string) {
-	// Priorities differ, because a tie is refused if its winner lacks a guard.
-	fmt.Fprintf(w, "  - name: %s-%%N\n    priority: %d\n", name, w.r.IntN(3)*1_000_000+w.Len())
+	// Priorities differ, and a route with its own host has the highest, because a winner that lacks a guard is otherwise refused.
+	priority := w.r.IntN(3)*1_000_000 + w.Len()
+	fmt.Fprintf(w, "  - name: %s-%%N\n", name)
 	w.field("    uris", "[/*]", "[/v1/*]", "[/v1/users]", "[/v1/users/*]", "[/v1/users/:id]", "[/v1/*/orders]", "[/v1, /v1/users/7]", "[/]")
-	w.field("    hosts", "", "", "", "", "", "[www.example.com]")
+	hostless := w.Len()
+	if w.field("    hosts", "", "", "", "", "", "[www.example.com]"); w.Len() > hostless {
+		priority += 3_000_000
+	}
+	fmt.Fprintf(w, "    priority: %d\n", priority)
 	w.field("    methods", "", "", "", "[GET]", "[POST, PUT]", "[GET, OPTIONS]")
 	w.field("    remote_addrs", "", "", "", "", "", "", "", "[127.9.0.0/16]")
 	w.field("    vars", "", "", "", "", "", "", `[[http_x_env, ==, prod]]`, `[[arg_page, "~~", "^[0-9]+$"]]`, `[[http_x_env, "!", ==, prod]]`,
