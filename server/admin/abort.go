@@ -88,7 +88,8 @@ func (s *Service) keepCohortCertificates(d *draft, g *state.Group) []string {
 	}
 	// Of two overrides of an object the first counts, and these were made from the draft's.
 	credentials := d.commit.GetRollbackOverrides()
-	if d.commit.RollbackOverrides = slices.Concat(objects, credentials); !canKeep(g, d.commit, objects) {
+	d.commit.RollbackOverrides = slices.Concat(objects, credentials)
+	if !canKeep(g, d.commit, objects) {
 		d.commit.RollbackOverrides = credentials
 		return nil
 	}

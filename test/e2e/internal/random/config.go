@@ -76,7 +76,8 @@ func (w *writer) route(name string) {
 	fmt.Fprintf(w, "  - name: %s-%%N\n", name)
 	w.field("    uris", "[/*]", "[/v1/*]", "[/v1/users]", "[/v1/users/*]", "[/v1/users/:id]", "[/v1/*/orders]", "[/v1, /v1/users/7]", "[/]")
 	hostless := w.Len()
-	if w.field("    hosts", "", "", "", "", "", "[www.example.com]"); w.Len() > hostless {
+	w.field("    hosts", "", "", "", "", "", "[www.example.com]")
+	if w.Len() > hostless {
 		priority += 3_000_000
 	}
 	fmt.Fprintf(w, "    priority: %d\n", priority)
