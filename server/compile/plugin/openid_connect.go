@@ -128,7 +128,7 @@ services:
 				"introspect": {"type": "boolean", "description": "Whether the access token of a request or session, which need not be a JWT, is checked by token introspection. A token that the provider does not confirm gets 401. The default is true with bearer_only, unless there is use_jwks, public_key or jwks_uri. Specific to muster."},
 				"introspection_endpoint": {"type": "string", "description": "URL of the introspection endpoint; overrides the discovery document."},
 				"introspection_endpoint_auth_method": {"type": "string", "default": "client_secret_basic", "description": "How client_secret is sent to that endpoint: client_secret_basic or client_secret_post."},
-				"introspection_interval": {"type": "number", "default": 0, "description": "Seconds after which a token is introspected again; with 0, not before it expires."},
+				"introspection_interval": {"type": "number", "default": 60, "description": "Seconds after which a token is introspected again; with 0, not before it expires."},
 				"introspection_addon_headers": {"type": "array", "items": {"type": "string"}, "description": "Request headers to send to the introspection endpoint."},
 				"realm": {"type": "string", "default": "apisix", "description": "The realm in WWW-Authenticate when introspection or claim_schema rejects a request."},
 				` + unused(`access_token_expires_leeway accept_none_alg accept_unsupported_alg
