@@ -77,14 +77,23 @@ func newKeycloakSite(t *testing.T) *keycloakSite {
 	if err != nil {
 		t.Fatal(err)
 	}
+	k.serve(t, "keycloak", func(app string) string {
+		return fmt.Sprintf(keycloakConfig, leaf.CertPEM, leaf.KeyPEM, app, k.realm.Discovery)
+	})
+	return k
+}
+
+// serve starts the application, and data planes of a group with the configuration for its address.
+func (k *keycloakSite) serve(t *testing.T, group string, config func(app string) string) {
+	t.Helper()
+	var err error
 	if k.app, err = upstream.Start(upstream.Config{Name: "app"}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(k.app.Close)
-	const group = "keycloak"
 	s := newSiteHere(t)
 	s.group(t, group)
-	revision, err := s.sync(t.Context(), group, fmt.Sprintf(keycloakConfig, leaf.CertPEM, leaf.KeyPEM, k.app.Addr(), k.realm.Discovery))
+	revision, err := s.sync(t.Context(), group, config(k.app.Addr()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +106,6 @@ func newKeycloakSite(t *testing.T) *keycloakSite {
 			t.Fatal(err)
 		}
 	}
-	return k
 }
 
 // keycloakUser uses the site through one data plane.
@@ -208,6 +216,54 @@ func TestKeycloak_BearerTokens(t *testing.T) {
 		for _, p := range k.planes {
 			if status, body, err := p.get(t.Context(), "shop.test/api", "Authorization", "Bearer "+token); status != want {
 				t.Errorf("%s: got %d %q (%v), want %d", p.name, status, body, err, want)
+			}
+		}
+	}
+}
+
+func TestKeycloak_Permissions(t *testing.T) {
+	client := keycloak.Client{ID: "shop", Secret: "secret-of-the-shop", Resources: []keycloak.Resource{
+		{Name: "orders", Path: "/by-path/orders/*", Granted: []string{"view", "GET"}, Denied: []string{"delete"}},
+		{Name: "invoices", Path: "/by-path/invoices", Granted: []string{"view", "print"}, Denied: []string{"GET"}},
+		{Name: "payroll", Path: "/by-path/payroll", Denied: []string{"view", "GET"}},
+		{Name: "news", Path: "/news"},
+	}}
+	const byPath = "lazy_load_paths: true, http_method_as_scope: true"
+	cases := []struct {
+		path, fields string
+		want         int
+	}{
+		{"/scope", `permissions: ["orders#view"]`, http.StatusOK},
+		{"/scopes", `permissions: ["invoices#view, print"]`, http.StatusOK},
+		{"/scopes-apart", `permissions: ["invoices#view", "invoices#print"]`, http.StatusOK},
+		{"/resources", `permissions: ["orders#view", "invoices#print", news]`, http.StatusOK},
+		{"/any-scope", `permissions: [orders]`, http.StatusOK},
+		{"/any-resource", `permissions: ["#print"]`, http.StatusOK},
+		{"/any-permission", `policy_enforcement_mode: PERMISSIVE`, http.StatusOK},
+		{"/denied-scope", `permissions: ["orders#delete"]`, http.StatusForbidden},
+		{"/denied-resource", `permissions: [payroll]`, http.StatusForbidden},
+		{"/one-scope-of-two", `permissions: ["orders#view,delete"]`, http.StatusForbidden},
+		{"/one-resource-of-two", `permissions: ["orders#view", "payroll#view"]`, http.StatusForbidden},
+		{"/by-path/orders/7", byPath, http.StatusOK},
+		{"/by-path/invoices", byPath, http.StatusForbidden},
+		{"/by-path/payroll", byPath, http.StatusForbidden},
+		{"/by-path/unknown", byPath, http.StatusForbidden},
+	}
+	k := &keycloakSite{realm: keycloak.NewRealm(t, client)}
+	k.serve(t, withAgents+"keycloak", func(app string) string {
+		var config strings.Builder
+		fmt.Fprintf(&config, "services:\n- name: s\n  upstream: {nodes: {%q: 1}}\n  routes:\n", app)
+		for _, c := range cases {
+			fmt.Fprintf(&config, "  - {name: %q, uris: [%[1]q], plugins: {authz-keycloak: {discovery: %q, client_id: %s, client_secret: %s, timeout: 30000, %s}}}\n",
+				c.path, k.realm.Issuer+"/.well-known/uma2-configuration", client.ID, client.Secret, c.fields)
+		}
+		return config.String()
+	})
+	token := k.realm.Token(t, client)
+	for _, p := range k.planes {
+		for _, c := range cases {
+			if status, body, err := p.get(t.Context(), "shop.test"+c.path, "Authorization", "Bearer "+token); status != c.want {
+				t.Errorf("%s, %s: got %d %q (%v), want %d", p.name, c.path, status, body, err, c.want)
 			}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -30,6 +31,15 @@ type Client struct {
 	RedirectURIs, LogoutPages []string
 	// Lifetime is that of its access and ID tokens, in whole seconds; 0 means five minutes.
 	Lifetime time.Duration
+	// Resources, if any, make it a resource server of Keycloak's authorization services.
+	Resources []Resource
+}
+
+// Resource is one that a client protects.
+type Resource struct {
+	Name, Path string
+	// User has the Granted scopes, and not the Denied ones. A resource without scopes is granted as a whole.
+	Granted, Denied []string
 }
 
 // Realm is a realm of one test. It rotates refresh tokens, and refuses their reuse.
@@ -75,7 +85,8 @@ func (r *Realm) Token(t testing.TB, client Client) string {
 type object = map[string]any
 
 func realmRepresentation(name string, clients []Client) object {
-	var registered []object
+	var registered, users []object
+	roles := object{}
 	for _, c := range clients {
 		attributes := object{"pkce.code.challenge.method": "S256"}
 		if len(c.LogoutPages) > 0 {
@@ -84,21 +95,50 @@ func realmRepresentation(name string, clients []Client) object {
 		if c.Lifetime > 0 {
 			attributes["access.token.lifespan"] = strconv.Itoa(int(c.Lifetime.Seconds()))
 		}
-		registered = append(registered, object{
+		client := object{
 			"clientId": c.ID, "secret": c.Secret, "publicClient": c.Secret == "", "redirectUris": c.RedirectURIs,
 			"directAccessGrantsEnabled": true, "attributes": attributes,
 			"protocolMappers": []object{{
 				"name": "audience", "protocol": "openid-connect", "protocolMapper": "oidc-audience-mapper",
 				"config": object{"included.client.audience": c.ID, "access.token.claim": "true"},
 			}},
-		})
+		}
+		if len(c.Resources) > 0 {
+			client["serviceAccountsEnabled"], client["authorizationServicesEnabled"] = true, true
+			client["authorizationSettings"] = authorizationSettings(c.Resources)
+			const role = "uma_protection" // lets the client look its resources up
+			roles[c.ID] = []object{{"name": role}}
+			users = append(users, object{"username": "service-account-" + c.ID, "enabled": true, "serviceAccountClientId": c.ID, "clientRoles": object{c.ID: []string{role}}})
+		}
+		registered = append(registered, client)
 	}
 	// Without a name and an address, Keycloak would ask the user for them.
 	user := object{
 		"username": User, "enabled": true, "firstName": User, "lastName": "test", "email": User + "@example.org",
 		"credentials": []object{{"type": "password", "value": Password}},
 	}
-	return object{"realm": name, "enabled": true, "revokeRefreshToken": true, "clients": registered, "users": []object{user}}
+	return object{"realm": name, "enabled": true, "revokeRefreshToken": true, "clients": registered, "users": append(users, user), "roles": object{"client": roles}}
+}
+
+func authorizationSettings(resources []Resource) object {
+	list := func(names ...string) string { return `["` + strings.Join(names, `","`) + `"]` }
+	var registered []object
+	policies := []object{{"name": User, "type": "user", "config": object{"users": list(User)}}}
+	for _, r := range resources {
+		var scopes []object
+		for _, name := range slices.Concat(r.Granted, r.Denied) {
+			scopes = append(scopes, object{"name": name})
+		}
+		registered = append(registered, object{"name": r.Name, "uris": []string{r.Path}, "scopes": scopes})
+		config := object{"resources": list(r.Name), "applyPolicies": list(User)}
+		if len(scopes) == 0 {
+			policies = append(policies, object{"name": r.Name, "type": "resource", "config": config})
+		} else if len(r.Granted) > 0 {
+			config["scopes"] = list(r.Granted...)
+			policies = append(policies, object{"name": r.Name, "type": "scope", "config": config})
+		}
+	}
+	return object{"policyEnforcementMode": "ENFORCING", "allowRemoteResourceManagement": true, "resources": registered, "policies": policies}
 }
 
 func passwordGrant(ctx context.Context, issuer string, client Client, user, password string) (string, error) {
