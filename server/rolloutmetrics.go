@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/musterhq/muster/internal/steering"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 )
@@ -34,25 +35,25 @@ func (c *rolloutCollector) Describe(ch chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (c *rolloutCollector) Collect(ch chan<- prometheus.Metric) {
 	for g := range c.state().Groups() {
-		changed := func(r *musterv1.Rollout, at *timestamppb.Timestamp) {
-			name := strings.ToLower(strings.TrimPrefix(r.GetState().String(), "ROLLOUT_STATE_"))
+		changed := func(to musterv1.RolloutState, at *timestamppb.Timestamp) {
+			name := strings.ToLower(strings.TrimPrefix(to.String(), "ROLLOUT_STATE_"))
 			ch <- prometheus.MustNewConstMetric(c.last, prometheus.GaugeValue, float64(at.GetSeconds()), g.ID(), name)
 		}
 		newest := g.Rollout()
 		if newest != nil {
 			ch <- prometheus.MustNewConstMetric(c.step, prometheus.GaugeValue, float64(newest.GetStep()+1), g.ID())
-			changed(newest, newest.GetStepStartedAt())
+			changed(newest.GetState(), newest.GetStepStartedAt())
 		}
 		// A later rollout does not hide a revert: a pipeline may start one before the next scrape.
 		for revision := range g.Revisions() {
 			r := revision.GetRollout().GetRollout()
-			reverted := r.GetState() == musterv1.RolloutState_ROLLOUT_STATE_REVERTED
-			if r != nil && (newest == nil || reverted) {
-				newest = r
-				changed(r, revision.GetCommittedAt())
-			}
-			if reverted {
+			if steering.Reverted(revision) {
+				changed(musterv1.RolloutState_ROLLOUT_STATE_REVERTED, revision.GetCommittedAt())
 				break
+			}
+			if r != nil && newest == nil {
+				newest = r
+				changed(r.GetState(), revision.GetCommittedAt())
 			}
 		}
 	}

@@ -92,6 +92,11 @@ func (s *windowsStore) take(_ context.Context, k key) (verdict, error) {
 	if c.callers == nil {
 		c.callers, _ = simplelru.NewLRU[[16]byte, *window](maxCallers, nil) // the size is positive
 	}
+	for range 2 { // more than a request adds, so that memory follows the callers of one window
+		if _, oldest, found := c.callers.GetOldest(); found && !now.Before(oldest.end) {
+			c.callers.RemoveOldest()
+		}
+	}
 	w, found := c.callers.Get(k.hash)
 	if !found || !now.Before(w.end) {
 		w = &window{remaining: k.Count, end: now.Add(time.Duration(k.Window) * time.Second)}

@@ -3,10 +3,12 @@ package admin
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/steering"
 	"github.com/musterhq/muster/internal/testcert"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
@@ -29,7 +31,11 @@ func undoers() map[string]func(h *harness, change string) (string, error) {
 	return map[string]func(*harness, string) (string, error){
 		"a gate": ending(func(h *harness) error {
 			revert := &musterv1.RolloutTransition{Action: musterv1.RolloutAction_ROLLOUT_ACTION_REVERT, Id: 2}
-			return h.svc.TransitionRollout(h.as(adminKey), "g", revert, strings.Repeat("e", state.MaxMessage))
+			err := h.svc.TransitionRollout(h.as(adminKey), "g", revert, strings.Repeat("e", state.MaxMessage))
+			if !slices.ContainsFunc(slices.Collect(h.current().Revisions()), steering.Reverted) {
+				h.t.Error("no revision counts as a revert")
+			}
+			return err
 		}),
 		"an abort": ending(func(h *harness) error {
 			_, err := h.svc.ChangeRollout(h.as(adminKey), &musterv1.ChangeRolloutRequest{Group: "g", Action: musterv1.RolloutAction_ROLLOUT_ACTION_ABORT})
@@ -61,6 +67,9 @@ func TestUndoing_BringsNoRevokedCredentialBack(t *testing.T) {
 	users := func(realm, list string) string {
 		return guardedRoute("r", "htpasswd-auth: {realm: "+realm+", users: ["+list+"]}")
 	}
+	provider := func(name string) string {
+		return guardedRoute("r", "openid-connect: {bearer_only: true, client_id: c, client_secret: "+name+`, discovery: "https://`+name+`.test/.well-known/openid-configuration"}`)
+	}
 	const a, old, al, bo = "snis: [a.test]", "{username: al, hash: leaked}", "{username: al, hash: one}", "{username: bo, hash: two}"
 	// says is empty if all goes back.
 	for name, c := range map[string]struct{ earlier, later, want, says string }{
@@ -74,6 +83,11 @@ func TestUndoing_BringsNoRevokedCredentialBack(t *testing.T) {
 		"a new user":      {users("good", al), users("bad", al+", "+bo), users("good", al), ""},
 		"a new client CA": {ssl("s", fresh, a), ca("bad", fresh), ssl("s", fresh, a), ""},
 		"a new ssl":       {routes("a/good"), ssl("s", fresh, a), routes("a/good"), ""},
+		"a new client CA beside a password": {
+			ssl("s", fresh, a) + ", " + users("good", old), ca("bad", fresh) + ", " + users("bad", al),
+			ssl("s", fresh, a) + ", " + users("good", al), "keeps today's plugins.htpasswd-auth.users",
+		},
+		"another provider": {provider("old"), provider("new"), provider("old"), ""},
 		"a consumer group": {
 			"consumer_groups: [{id: c, desc: good}], " + users("good", old), "consumer_groups: [{id: c, desc: bad}], " + users("bad", al),
 			"consumer_groups: [{id: c, desc: good}], " + users("good", al), "keeps today's plugins.htpasswd-auth.users",

@@ -12,6 +12,7 @@ import (
 	"github.com/musterhq/muster/internal/claim"
 	"github.com/musterhq/muster/internal/overlap"
 	"github.com/musterhq/muster/internal/secretref"
+	"github.com/musterhq/muster/internal/steering"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -31,7 +32,7 @@ const (
 	// refreshTimeout bounds a lookup of secrets.
 	refreshTimeout = time.Minute
 	// secretsAuthor is recorded with revisions in which only secrets changed.
-	secretsAuthor = "muster"
+	secretsAuthor = steering.Servers
 	// secretsSlack lets a group at its limit on the compiled size take renewed secrets that are longer.
 	secretsSlack = 1 << 20
 )

@@ -6,6 +6,7 @@ import (
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/compile/plugin"
+	"github.com/musterhq/muster/wire"
 )
 
 // quotasByAddress finds the limit-count of a consumer or consumer group that gave each address the whole count.
@@ -30,17 +31,18 @@ func ofSlashes(v state.View, compiled *compile.Compiled) (changes Changes) {
 	if e, found := v.Get(resource.SettingsKey()); found {
 		keep = e.Resource.GetSettings().KeepEscapedSlashes
 	}
+	if keep != nil && !*keep {
+		return nil
+	}
 	if keep == nil {
 		for range v.All(musterv1.Kind_KIND_ROUTE) {
-			return Changes{{
+			return append(ofRawHosts(v), &musterv1.UpgradeChange{
 				Object: resource.SettingsKey().Proto(), Reason: "keep_escaped_slashes is left out",
-				Effect: "forwards %2F, %5C and // in paths as they were sent, and refuses the paths that are ambiguous",
+				Effect: "forwards %2F, %5C and // in paths as they were sent, refuses ambiguous paths, and on Envoy redirects some to the merged path",
 				Remedy: "Add settings: {keep_escaped_slashes: true}, or false to turn each into one slash.",
-			}}
+			})
 		}
-	}
-	if keep == nil || !*keep {
-		return nil
+		return ofRawHosts(v)
 	}
 	if compiled == nil {
 		compiled, _, _ = compile.Full(v)
@@ -50,6 +52,19 @@ func ofSlashes(v state.View, compiled *compile.Compiled) (changes Changes) {
 			Object: route.Proto(), Reason: "its rewrite needs the normalized path", Effect: "responds with 400 to paths with escaped or repeated slashes",
 			Remedy: "Rewrite only the route's prefix, or set keep_escaped_slashes: false; or accept the change.",
 		})
+	}
+	return changes
+}
+
+// ofRawHosts returns a change for each raw virtual host. Its routes have no marks by which readings could be compared.
+func ofRawHosts(v state.View) (changes Changes) {
+	for e := range v.All(musterv1.Kind_KIND_XDS_RESOURCE) {
+		if e.Resource.GetXdsResource().GetResource().GetTypeUrl() == wire.VirtualHostType {
+			changes = append(changes, &musterv1.UpgradeChange{
+				Object: e.Key.Proto(), Reason: "keep_escaped_slashes is left out of the settings", Effect: "responds with 400 to paths with escaped or repeated slashes",
+				Remedy: "Add settings: {keep_escaped_slashes: false}, or accept the change.",
+			})
+		}
 	}
 	return changes
 }

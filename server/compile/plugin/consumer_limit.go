@@ -152,8 +152,8 @@ func (c Configured) CountsByConsumer() bool {
 
 // ByAddress returns such a limit as the own limit of an anonymous consumer, whose callers have nothing else to tell them apart.
 func (c Configured) ByAddress(consumer resource.Key) Configured {
-	fields := maps.Clone(c.Config.GetFields())
-	fields["key"] = structpb.NewStringValue("remote_addr")
+	fields := map[string]*structpb.Value{"key": structpb.NewStringValue("remote_addr")}
+	maps.Copy(fields, c.Config.GetFields())
 	if group := fields["group"].GetStringValue(); group != "" { // the other limits with that name count by consumer
 		fields["group"] = structpb.NewStringValue(group + "/anonymous")
 	}

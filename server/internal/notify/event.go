@@ -89,9 +89,11 @@ func eventOf(g *state.Group, rev *musterv1.Revision) *event {
 	name := map[musterv1.RolloutAction]string{
 		musterv1.RolloutAction_ROLLOUT_ACTION_START:  started,
 		musterv1.RolloutAction_ROLLOUT_ACTION_FINISH: finished,
-		musterv1.RolloutAction_ROLLOUT_ACTION_REVERT: reverted,
 		musterv1.RolloutAction_ROLLOUT_ACTION_ABORT:  aborted,
 	}[rev.GetRollout().GetAction()]
+	if steering.Reverted(rev) {
+		name = reverted
+	}
 	if name == "" {
 		return nil
 	}

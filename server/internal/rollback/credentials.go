@@ -63,25 +63,6 @@ func KeepCredentials(changes []state.Change) (kept Kept) {
 	return kept
 }
 
-// KeepReplacements is [KeepCredentials] for undoing one revision or rollout. If that change only added credentials, undoing it brings
-// nothing back, so nothing is kept. Consumer groups have no credentials, and go back too.
-func KeepReplacements(changes []state.Change) Kept {
-	if !slices.ContainsFunc(changes, revives) {
-		return Kept{}
-	}
-	return KeepCredentials(slices.DeleteFunc(slices.Clone(changes), func(c state.Change) bool { return c.Key.Kind == musterv1.Kind_KIND_CONSUMER_GROUP }))
-}
-
-// revives reports whether an earlier object has a secret or a client CA in use that today's has not.
-func revives(c state.Change) bool {
-	if c.Before == nil || c.After == nil {
-		return c.After != nil && c.Key.Kind == musterv1.Kind_KIND_SSL
-	}
-	today, earlier := withoutAddedItems(c.Before.Resource, c.After.Resource), c.After.Resource
-	ca := earlier.GetSsl().GetClient().GetCa()
-	return !hasSecretsOf(today, earlier) || (ca != "" && ca != today.GetSsl().GetClient().GetCa()) || (disabled(c.Before) && !disabled(c.After))
-}
-
 // Remedy tells whoever finds that the kept credentials are the fault how to get those of a revision back.
 func Remedy(revision uint64) string {
 	return fmt.Sprintf("if they are the fault, apply the earlier ones, or run muster rollback --to r%d --with-credentials", revision)
