@@ -39,7 +39,7 @@ func ofSlashes(v state.View, compiled *compile.Compiled) (changes Changes) {
 			return append(ofRawHosts(v), &musterv1.UpgradeChange{
 				Object: resource.SettingsKey().Proto(), Reason: "keep_escaped_slashes is left out",
 				Effect: "forwards %2F, %5C and // in paths as they were sent, refuses ambiguous paths, and on Envoy redirects some to the merged path",
-				Remedy: "Add settings: {keep_escaped_slashes: true}, or false to turn each into one slash.",
+				Remedy: "Add keep_escaped_slashes: true to the group's settings, or false to turn each into one slash.",
 			})
 		}
 		return ofRawHosts(v)
@@ -62,7 +62,7 @@ func ofRawHosts(v state.View) (changes Changes) {
 		if e.Resource.GetXdsResource().GetResource().GetTypeUrl() == wire.VirtualHostType {
 			changes = append(changes, &musterv1.UpgradeChange{
 				Object: e.Key.Proto(), Reason: "keep_escaped_slashes is left out of the settings", Effect: "responds with 400 to paths with escaped or repeated slashes",
-				Remedy: "Add settings: {keep_escaped_slashes: false}, or accept the change.",
+				Remedy: "Add keep_escaped_slashes: false to the group's settings, or accept the change.",
 			})
 		}
 	}

@@ -15,6 +15,7 @@ import (
 // shopFile has a catch-all route, which would serve the path of a guarded route that is missing.
 // Envoy runs hmac-auth in its agent.
 const shopFile = `
+settings: {keep_escaped_slashes: true} # without it, the upgrade from the last release would wait for a remedy
 consumers: [{username: ann, plugins: {key-auth: {key: ann-key}}}]
 services:
 - id: shop

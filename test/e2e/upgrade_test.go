@@ -82,6 +82,10 @@ func TestUpgrade_StopsAtTheCheck(t *testing.T) {
 		_, err := u.api.CLI(t.Context(), "", "group", "update", upgradedGroup, "--level", "7", "--addr", u.api.AdminAddrs[len(u.servers)-1])
 		return err
 	})
+	u.await("it takes the remedy for slashes", func() error {
+		_, err := u.api.CLI(t.Context(), keptSlashes, "apply", "-g", upgradedGroup, "-f", "-", "--addr", u.api.AdminAddrs[len(u.servers)-1])
+		return err
+	})
 	u.await("the first upgraded server is ready", func() error { return u.readyz(firstAddr) })
 	u.settle("the remedy")
 	if g, _ := u.compareStates().Group(accepting); g.Meta().GetLevel() != 6 {

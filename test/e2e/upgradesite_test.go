@@ -42,6 +42,9 @@ type upgradeSite struct {
 	acknowledged []string
 }
 
+// keptSlashes is the remedy that every group with routes needs.
+const keptSlashes = "settings: {keep_escaped_slashes: true}"
+
 // installPrevious starts a site of the previous release. groupFlags are for the creation of upgradedGroup.
 func installPrevious(t *testing.T, groupFlags ...string) *upgradeSite {
 	t.Helper()
@@ -51,6 +54,9 @@ func installPrevious(t *testing.T, groupFlags ...string) *upgradeSite {
 	u.servers = d.startServers(u.previous)
 	d.run("", append([]string{"group", "create", upgradedGroup}, groupFlags...)...)
 	d.run(fmt.Sprintf(guardedShop, portOf(startBackend(t, "a").Addr())), "apply", "-g", upgradedGroup, "-f", "-")
+	if len(groupFlags) == 0 { // a lower level lacks the setting
+		d.run(keptSlashes, "apply", "-g", upgradedGroup, "-f", "-")
+	}
 
 	relayAddr, envoyAddr := d.addr(), d.addr()
 	u.relay = d.start(u.previous, "relay", "relay", "--relay-id", "relay", "--xds-addr", relayAddr, "--shutdown-grace", "1s",

@@ -15,7 +15,8 @@ func TestUpgrade_ARestoredGroupIsWithheldUntilItsLabelAcceptsTheChanges(t *testi
 		Changes []struct{ Effect, Remedy string } `json:"upgrade_changes"`
 	}
 	m.must(json.Unmarshal([]byte(m.says(cmdline.ExitTimeout, "", "backup", "inspect", "old.snap", "--compile", "-o", "json")), &reports))
-	if len(reports) != 1 || len(reports[0].Changes) != 1 || reports[0].Changes[0].Effect != change || !strings.Contains(reports[0].Changes[0].Remedy, "With 0.7") {
+	if len(reports) != 1 || len(reports[0].Changes) != 2 || reports[0].Changes[0].Effect != change || !strings.Contains(reports[0].Changes[0].Remedy, "With 0.7") ||
+		!strings.Contains(reports[0].Changes[1].Remedy, "keep_escaped_slashes") {
 		t.Errorf("%+v", reports)
 	}
 

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
+	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore"
 	"github.com/musterhq/muster/raftstore/state"
@@ -40,7 +41,7 @@ func restoreUnchecked(t *testing.T, objects string) *machine {
 	go func() { done <- store.Run(ctx) }()
 	defer func() { stop(); m.must(<-done) }()
 	for _, cmd := range []*musterv1.Command{
-		{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "default", Name: "default", Level: state.GroupLevel}}},
+		{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "default", Name: "default", Level: state.GroupLevel, UpgradedTo: uint32(release.Current)}}},
 		{Command: &musterv1.Command_Commit{Commit: commit}},
 	} {
 		cmd.Time = timestamppb.Now()

@@ -70,6 +70,7 @@ func (l *lab) setUpLastRelease() {
 	l.must("workstation", "dpkg -i old.deb && echo "+l.printed["mst-"]+
 		" | muster context set prod --addr https://a:7443,https://b:7443,https://c:7443 --ca-file ca.pem --api-key-file - && muster context use prod")
 	l.until("workstation", "muster doctor | grep '3 of 3 voters'")
+	l.must("workstation", "echo 'settings: {keep_escaped_slashes: true}' | muster apply -g shop --wait -") // the check's remedy
 }
 
 // untilAllRun waits until the servers, the relays and the gateway run a release.
