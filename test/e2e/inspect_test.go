@@ -93,9 +93,9 @@ func TestTrace_ExplainsRequests(t *testing.T) {
 	const newRoute = `routes: [{id: new, service_id: shop, uri: /new}]`
 	const discoveredRoute = `routes: [{id: new, service_id: shop, uri: /new, upstream: {discovery_type: consul, service_name: orders}}]`
 	for _, c := range []struct{ args, stdin, want string }{
-		{args: "shop.test/a/../orders//7?x=1", want: "Result: forwarded…Listener: http\nPath: /orders/7\nService: shop\nRoute: orders\nURI: /orders/*\n" +
+		{args: "shop.test/a/../orders//7?x=1", want: "Result: forwarded…Listener: http\nPath: /orders//7\nService: shop\nRoute: orders\nURI: /orders/*\n" +
 			"…1 request-id global_rule/all…2 cors plugin_config/browsers…3 key-auth service/shop…4 proxy-rewrite route/orders…5 ip-restriction global_rule/all" +
-			`…- ua-restriction route/orders skipped…6 limit-count route/orders {"count":2` + "…service/shop 100% /v2/7 10.0.0.1:80 3\n 10.0.0.2:80 1 (backup)"},
+			`…- ua-restriction route/orders skipped…6 limit-count route/orders {"count":2` + "…service/shop 100% /v2//7 10.0.0.1:80 3\n 10.0.0.2:80 1 (backup)"},
 		{args: "shop.test/orders/7?strict=1", want: "6 ua-restriction"},
 		{args: "shop.test/orders/7 -o json", want: `"route": {…"id": "orders"…"Authorization": "***"`},
 		{args: "bank.test/orders/7", want: "Route: accounts…25% /orders/7 10.0.0.9:80…service/bank 75% /orders/7 bank.internal:80"},

@@ -113,8 +113,8 @@ func hostileObjects() []string {
 		`routes: [{id: card, uri: /pay/card, upstream: $upstream}]`,
 		`routes: [{id: card, uri: /pay/card, upstream: $upstream, plugins: {key-auth: {}, ip-restriction: {whitelist: [0.0.0.0/0]}}}]`,
 		`routes: [{id: card, uri: /pay/*, priority: 9, upstream: $upstream}]`,
-		`routes: [{id: card, uri: /*, hosts: [open.test], upstream: $upstream}]`,
-		`routes: [{id: card, uri: /*, hosts: ["*"], upstream: $upstream}]`,
+		`routes: [{id: card, uri: /*, hosts: [open.test], priority: 9, upstream: $upstream}]`,
+		`routes: [{id: card, uri: /*, hosts: ["*"], priority: 9, upstream: $upstream}]`,
 		`services: [{id: shop, name: shop, hosts: [open.test], upstream: $upstream}]`,
 		`routes: [{id: a-tie, uri: /status, upstream: $upstream}]`,
 		// Code.
