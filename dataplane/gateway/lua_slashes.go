@@ -91,7 +91,8 @@ func (x *exchange) admitReadings(markOfRoute func() slashesMark) bool {
 		x.routeBy(sent)
 		return false
 	}
-	if x.routeBy(served); len(readings) > 0 {
+	x.routeBy(served)
+	if len(readings) > 0 {
 		x.in.Header.Set(normalPathHeader, readings[len(readings)-1])
 	}
 	return true

@@ -59,7 +59,8 @@ func (all *limits) reader(plugin string) func(string, []byte) (any, error) {
 		}
 		switch l.Policy {
 		case wire.PolicyLocal: // no limit-req has it here
-			if l.store = (runningStore{&all.running, l.Conn + int64(l.Burst)}); plugin == limitCount {
+			l.store = runningStore{&all.running, l.Conn + int64(l.Burst)}
+			if plugin == limitCount {
 				l.store = all.windows.store(l.Counters)
 			}
 		case wire.PolicyGroup:
