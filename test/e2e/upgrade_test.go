@@ -151,8 +151,11 @@ func TestUpgrade_BehaviourOnThePreviousGateway(t *testing.T) {
 	s.startPlanes = func(s *site, t testing.TB, group string) []*plane {
 		return []*plane{s.startGatewayProgram(t, previous, group)}
 	}
-	// The gateway's own code does what these cases show.
-	newer := []string{"agent_authz_keycloak", "agent_logger_credentials", "agent_proxy_cache_cookies", "ntlm", "proxy_protocol_peers", "slashes_merged", "slashes_rewrites"}
+	// The gateway's own code does what these cases show, or they have a new field.
+	newer := []string{
+		"agent_authz_keycloak", "agent_limit_count_windows", "agent_logger_credentials", "agent_proxy_cache_cookies", "ntlm", "proxy_protocol_peers",
+		"slashes_merged", "slashes_rewrites",
+	}
 	cases := slices.DeleteFunc(loadCases(t), func(c *behaviour.Case) bool { return slices.Contains(newer, c.Name) })
 	runCasesAt(t, s, cases, runningFirst)
 }
