@@ -168,7 +168,7 @@ type nginxRoute struct {
 }
 
 func (m *nginxMatrix) route(r nginxRoute) {
-	if r.scheme == "https" {
+	if r.scheme == "https" && !strings.Contains(r.upstream, "tls:") {
 		r.upstream += " tls: {verify: false}," // as nginx
 	}
 	m.routes = append(m.routes, fmt.Sprintf(`{id: %s, uri: /%[1]s/*, %s upstream: {scheme: %s, nodes: {"%s": 1}, %s}}`,

@@ -16,7 +16,6 @@ func nginxDifferences() []nginxDifference {
 	return []nginxDifference{
 		{pattern: `.* \S+/(dies-first|dies-last|refuses/\S+|untrusted/\S+|mutual/\S+) client: 503, nginx: 502`, reason: "A node without a response gives Envoy's status."},
 		{pattern: `.* connect/silent/\S+ client: 503, nginx: 504`, reason: "A connect timeout gives Envoy's status."},
-		{pattern: `.* \S+/default-(double|escaped)-slash node: .*`, reason: "The node gets the path that the guards saw, unless the route asks for the original."},
 		{pattern: `gateway \S+/original-dots (client: 400|node: nothing), .*`, reason: "The node might resolve the dots differently than the guards did."},
 		{pattern: `.* \S+/post-without-length node: .* length 0, 0 bytes, .*`, reason: "RFC 9110 (8.6) advises the length, and some servers respond with 411 without it."},
 		{pattern: `.* \S+/refuses-first client: 413, nginx: 502`, reason: "nginx drops the response if a write to the node fails first.", race: true},
