@@ -17,17 +17,9 @@ var volatile = regexp.MustCompile(`^(?i:date|server|content-length|x-envoy-.*|x-
 // Outcome is what became of a request.
 type Outcome struct{ answer answer }
 
-// Observe sends a request to a data plane. It follows Envoy's redirect to the path with a doubled slash merged.
+// Observe sends a request to a data plane.
 func (w *World) Observe(ctx context.Context, gate Gate, s Step) Outcome {
-	got := w.send(ctx, gate, s, 0)
-	origin, rest, _ := strings.Cut(s.Send, "://")
-	host, target, _ := strings.Cut(rest, "/")
-	merged := strings.Replace("/"+target, "//", "/", 1)
-	if got.status == http.StatusPermanentRedirect && merged != "/"+target && got.header.Get("Location") == merged {
-		s.Send = origin + "://" + host + merged
-		got = w.send(ctx, gate, s, 0)
-	}
-	return Outcome{got}
+	return Outcome{w.send(ctx, gate, s, 0)}
 }
 
 // Admitted returns the backend whose response the client got, "" for none, and the headers that it
