@@ -49,7 +49,7 @@ lacks 'name: gateway'
 render --set groups.default.imageTag=v1.38.3
 has envoy:v1.38.3
 render
-lacks envoyproxy
+lacks envoyproxy/
 has 'name: gateway' --require-revision 'path: /livez' '"--trusted-proxies="' --proxy-protocol=false
 lacks --workload GatewayClass is-default-class PodMonitor NetworkPolicy prometheus.io NET_BIND_SERVICE helm.sh/hook --max-heap --max-connections registries envFrom
 has --installation=edge.muster.default '"muster/installation":"edge.muster.default"' --keep-escaped-slashes=true
@@ -73,7 +73,7 @@ render --set groupDefaults.dataPlane=gateway,metrics.annotations=true,metrics.po
   --set groups.default.autoscaling.enabled=true,groups.nodes.kind=DaemonSet,groups.nodes.pod.hostNetwork=true
 has 'name: gateway' --https-addr=:8443 'GOMAXPROCS, value: "4"' --drain-time=100s 'terminationGracePeriodSeconds: 140' --metrics-max-series=9 \
   --require-revision HorizontalPodAutoscaler NET_BIND_SERVICE
-lacks envoyproxy v1.40.2 /agent /stats/prometheus --admin-port --concurrency
+lacks envoyproxy/ v1.40.2 /agent /stats/prometheus --admin-port --concurrency
 # A switch of the data plane must keep the Service and the selector, which cannot change.
 kept() { template --show-only templates/envoy-service.yaml --show-only templates/envoy.yaml "$@" | sed '/^  template:/,$d'; }
 cmp <(kept) <(kept --set groupDefaults.dataPlane=envoy) || fail "gateways change more than the pods"
@@ -137,8 +137,8 @@ refuses groups.default.proxyProtocol=true 'list its load balancers'
 refuses groups.default.trustedProxies.hops=2 'needs addresses'
 refuses groupDefaults.defaultIngressClass=true,groups.second.ingressClass=second 'one default class'
 
-# With --reuse-values, the released values.yaml replaces this chart's. It chooses Envoys.
-template --set groupDefaults.dataPlane=envoy >"$work/defaults"
+# With --reuse-values, the released values.yaml replaces this chart's. It chooses Envoys, and normalizes slashes.
+template --set groupDefaults.dataPlane=envoy,groupDefaults.keepEscapedSlashes=false >"$work/defaults"
 cp -r "$chart" "$work/chart"
 committed=$chart chart=$work/chart
 previous=${1:?the commit of the previous release}

@@ -134,14 +134,15 @@ func (r *jwtRequest) request(x *exchange) *reply {
 			return nil
 		}
 	}
+	status := http.StatusUnauthorized
 	if errors.Is(fault, errAudience) {
-		return &reply{status: http.StatusForbidden, body: fault.Error()}
+		status = http.StatusForbidden
 	}
 	challenge := fmt.Sprintf("Bearer realm=%q", x.scheme+"://"+x.host+x.fullPath())
 	if !errors.Is(fault, errNoToken) {
 		challenge += `, error="invalid_token"`
 	}
-	return &reply{status: http.StatusUnauthorized, body: fault.Error(), header: http.Header{"Www-Authenticate": {challenge}}}
+	return &reply{status: status, body: fault.Error(), header: http.Header{"Www-Authenticate": {challenge}}}
 }
 
 func (*jwtRequest) response(*exchange, http.Header) {}

@@ -59,7 +59,7 @@ const (
 // tenantFiles are what the tenant keeps in its group. The route serves every request.
 const tenantFiles = `
 services: [{id: shop, name: shop, upstream: $upstream}]
-routes: [{id: all, name: all, service_id: shop, uri: /*}]
+routes: [{id: all, name: all, service_id: shop, uri: /*, priority: 1}]
 consumers: [{username: ann, plugins: {key-auth: {key: key-of-ann}}}]
 ssls: [{id: open, snis: [open.test], $keys}]
 `

@@ -26,6 +26,7 @@ type writer struct {
 // plugins on every kind of object. Muster may refuse parts of it.
 func Config(r *rand.Rand, plugins []string) string {
 	w := &writer{r: r, plugins: plugins}
+	w.WriteString("# drains: listeners normalize the path, as APISIX does before it chooses a route\nsettings: {keep_escaped_slashes: false}\n")
 	w.WriteString("plugin_metadata: {opentelemetry: {collector: {address: \"127.0.0.1:$collector\"}}}\n")
 	anywhere := func(g generator) bool { return !g.routesOnly }
 	w.block("global_rules", w.some(2, anywhere))
