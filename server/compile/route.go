@@ -441,6 +441,11 @@ func (c *routeCompiler) placed(hosts []string, p pattern, priority int64, condit
 		service = resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: c.service.GetId()}
 	}
 	routes = c.spelled(routes)
+	for _, route := range routes {
+		if route.GetRoute() == nil {
+			route.TypedPerFilterConfig = plugin.WithoutWindows(route.GetTypedPerFilterConfig())
+		}
+	}
 	c.markFilters(routes)
 	body := encodedRoutes(routes...)
 	if c.rejected == nil {

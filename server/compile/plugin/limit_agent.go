@@ -1,6 +1,7 @@
 package plugin
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -8,6 +9,7 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	extprocv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/ext_proc/v3"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/musterhq/muster/wire"
 )
@@ -61,6 +63,16 @@ func (o *Output) countInWindows(config Config) limitCountConfig {
 	}
 	o.deliver("limit-count", id, limit)
 	return c
+}
+
+// WithoutWindows returns the typed_per_filter_config for a route that responds itself. Such a route has no descriptors, so its own limit
+// does not count the request, and the agent must not either.
+func WithoutWindows(perFilter map[string]*anypb.Any) map[string]*anypb.Any {
+	if perFilter[wire.LimitWindows] != nil {
+		perFilter = maps.Clone(perFilter) // routes may share it
+		delete(perFilter, wire.LimitWindows)
+	}
+	return perFilter
 }
 
 // namePrefix begins the name of a limit's counter. It tells embedded gateways to count a token bucket as one.
