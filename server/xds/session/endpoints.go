@@ -30,6 +30,16 @@ func (s *Session) requestEndpoints(clusters []*snapshot.Resource) {
 	}
 }
 
+// yieldsToEndpoints reports whether a type is that of clusters, and has to wait for a push of endpoints that is older than the client's clusters.
+// The endpoints of each new cluster prolong that push. If new clusters kept coming, the others' endpoints would never change.
+func (s *Session) yieldsToEndpoints(t *typeState) bool {
+	if t.typeURL != wire.ClusterType || !s.ordered() || !t.idle() || t.acked.snapshot == nil {
+		return false
+	}
+	eds := s.find(wire.EndpointType)
+	return eds != nil && eds.push.snapshot != nil && eds.push.snapshot.Version().Less(t.acked.snapshot.Version())
+}
+
 // requestEndpointsInFlight is requestEndpoints for the clusters that were sent before the
 // client asked for any endpoints.
 func (s *Session) requestEndpointsInFlight() {

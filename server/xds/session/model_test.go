@@ -33,7 +33,8 @@ import (
 //   - a virtual host that the client accepted refers to a cluster that it has and
 //     that has its endpoints, and to keys that the client was sent at the revision that
 //     the host was made for;
-//   - a client with a manifest holds exactly a revision when its manifest comes.
+//   - a client with a manifest holds exactly a revision when its manifest comes;
+//   - a client that is reported as synced up to a revision holds what has not changed since.
 //
 // When everything is answered, the client holds what the group has, except bad resources:
 // of those it holds the last good version, or none.
@@ -389,7 +390,36 @@ func (c *modelClient) receive(t *rapid.T, err error) {
 		if e.Frame != nil {
 			c.response(t, e)
 		}
+		if e.Synced != (wire.Version{}) {
+			c.checkSynced(t, e.Synced.Revision)
+		}
 	}
+}
+
+// checkSynced fails when the client lacks a good resource that has not changed since a revision.
+func (c *modelClient) checkSynced(t *rapid.T, revision uint64) {
+	for typeURL := range c.started {
+		for r := range c.world.history[revision].Set(typeURL, c.view()).All() {
+			unwanted := c.named(typeURL) && !c.sess.find(typeURL).subscribes(r.Name)
+			if unwanted || typeURL == wire.ManifestType || strings.Contains(string(r.Body), badWord) || c.changedSince(revision, r) {
+				continue
+			}
+			if string(c.held[typeURL][r.Name].GetResource().GetValue()) != string(r.Body) {
+				t.Fatalf("%s is synced up to %d, and lacks %s of %s: %s", c.name(), revision, r.Name, typeURL, c.describe())
+			}
+		}
+	}
+}
+
+func (t *typeState) subscribes(name string) bool { return t != nil && t.sub.has(name) }
+
+func (c *modelClient) changedSince(revision uint64, r *snapshot.Resource) bool {
+	for ; revision <= c.world.rev; revision++ {
+		if later, _ := c.world.history[revision].Set(r.TypeURL, c.view()).Get(r.Name); !r.SameContent(later) {
+			return true
+		}
+	}
+	return false
 }
 
 func (c *modelClient) response(t *rapid.T, e Effect) {

@@ -34,7 +34,7 @@ func (s *Session) sendable(t *typeState) *snapshot.Snapshot {
 		if t.phase == phaseManifest && !s.allSentBut(t) {
 			return nil
 		}
-	case s.awaitsStep(t):
+	case s.awaitsStep(t), s.yieldsToEndpoints(t):
 		return nil
 	case s.newest.HostsOnly() && s.rests(t): // closed routes need no cluster
 	case t.typeURL == wire.EndpointType && s.takesSteps():

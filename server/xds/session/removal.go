@@ -105,10 +105,10 @@ func isInternalCluster(t *typeState, name string) bool {
 	return t.typeURL == wire.ClusterType && strings.HasPrefix(name, wire.InternalClusterPrefix)
 }
 
-// mustRemove reports whether the client still has a resource that it is to lose.
-func (s *Session) mustRemove(t *typeState) bool {
-	for name := range t.acked.leftovers {
-		if t.sub.has(name) && !s.usedByRefused(name) {
+// mustRemove reports whether the client still has a resource that is gone at a version.
+func (s *Session) mustRemove(t *typeState, at wire.Version) bool {
+	for name, l := range t.acked.leftovers {
+		if !at.Less(l.gone) && t.sub.has(name) && !s.usedByRefused(name) {
 			return true
 		}
 	}

@@ -331,6 +331,7 @@ func (s *Session) advance(now time.Time) error {
 	if s.catchUp.waiting() {
 		return nil
 	}
+	s.noteCompleted() // before the next pushes begin
 	if s.atomic && !slices.ContainsFunc(s.types, (*typeState).busy) {
 		s.pinned = s.newest
 	}

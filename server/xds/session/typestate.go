@@ -16,6 +16,8 @@ type typeState struct {
 
 	sub   subscription
 	acked acked
+	// completed is the version for which the client needs nothing more of this type; zero for none.
+	completed wire.Version
 	// quarantine holds, by name, what the client refused.
 	quarantine map[string]*refusal
 
