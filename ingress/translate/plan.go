@@ -176,7 +176,7 @@ func (t *translator) gatewayAPI() {
 	t.readPolicies()
 	t.gateways()
 	t.reportClasses()
-	t.recordLegacies()
+	t.recordRequirements()
 	t.readForeignPolicies()
 	for _, kind := range []string{"HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute"} {
 		for _, r := range t.all(kind) {

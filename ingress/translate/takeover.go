@@ -37,14 +37,14 @@ func Record(stored *musterv1.PluginConfig) *Object {
 	return &Object{TypeMeta: metav1.TypeMeta{Kind: recordKind}, ObjectMeta: metav1.ObjectMeta{Name: stored.GetId(), Labels: stored.GetLabels()}}
 }
 
-// legacy is what one object of another controller required of the Ingresses of a class.
-type legacy struct {
+// requirement is what one object of another controller required of the Ingresses of a class.
+type requirement struct {
 	source Key
 	guards []string
 }
 
-// legacies returns those of an IngressClass. An object that exists says what it requires, and a record speaks for a deleted one.
-func (t *translator) legacies(class string) (all []legacy) {
+// requirements returns those of an IngressClass. An object that exists says what it requires, and a record speaks for a deleted one.
+func (t *translator) requirements(class string) (all []requirement) {
 	var sources []Key
 	var forgets bool
 	if o := t.get(Key{Kind: "IngressClass", Name: class}); t.serves(o) {
@@ -70,7 +70,7 @@ func (t *translator) legacies(class string) (all []legacy) {
 			guards = convert.ClassGuards(fileOf(o))
 		}
 		if len(guards) > 0 {
-			all = append(all, legacy{source, guards})
+			all = append(all, requirement{source, guards})
 		}
 	}
 	return all
@@ -80,22 +80,22 @@ func isGlobalFor(plugin *Object, class string) bool {
 	return plugin.Labels["global"] == "true" && cmp.Or(plugin.Annotations["kubernetes.io/ingress.class"], "kong") == class
 }
 
-// inherited returns the guards of the legacies of an IngressClass.
+// inherited returns the guards that other controllers required of an IngressClass.
 func (t *translator) inherited(class *Object) (guards []convert.ClassGuard) {
-	for _, l := range t.legacies(class.Name) {
+	for _, required := range t.requirements(class.Name) {
 		reason := "the access controls of another controller are not converted"
-		if t.get(l.source) == nil {
+		if t.get(required.source) == nil {
 			reason = "the object is deleted; once the Ingresses have other access controls, annotate the IngressClass " + class.Name + " with " + forgetNote + "=true"
 		}
-		for _, name := range l.guards {
-			guards = append(guards, convert.ClassGuard{Name: name, File: l.source.String(), Reason: reason})
+		for _, name := range required.guards {
+			guards = append(guards, convert.ClassGuard{Name: name, File: required.source.String(), Reason: reason})
 		}
 	}
 	return guards
 }
 
-// recordLegacies adds the records, also those of classes that are gone: Kubernetes replaces a class to give it to another controller.
-func (t *translator) recordLegacies() {
+// recordRequirements adds the records, also those of classes that are gone: Kubernetes replaces a class to give it to another controller.
+func (t *translator) recordRequirements() {
 	var classes []string
 	for _, class := range t.all("IngressClass") {
 		classes = append(classes, class.Name)
@@ -106,9 +106,9 @@ func (t *translator) recordLegacies() {
 	slices.Sort(classes)
 	t.Records = nil
 	for _, class := range slices.Compact(classes) {
-		for _, l := range t.legacies(class) {
-			record := &musterv1.PluginConfig{Id: recordPrefix + digest(12, class, l.source), Labels: map[string]string{
-				"class": class, "kind": l.source.Kind, "namespace": l.source.Namespace, "name": l.source.Name, "guards": strings.Join(l.guards, " "),
+		for _, required := range t.requirements(class) {
+			record := &musterv1.PluginConfig{Id: recordPrefix + digest(12, class, required.source), Labels: map[string]string{
+				"class": class, "kind": required.source.Kind, "namespace": required.source.Namespace, "name": required.source.Name, "guards": strings.Join(required.guards, " "),
 			}}
 			t.put(Key{}, &musterv1.Resource{Kind: &musterv1.Resource_PluginConfig{PluginConfig: record}})
 			t.Records = append(t.Records, Record(record))

@@ -16,8 +16,8 @@ import (
 
 const keptRemedy = "muster rollback --to r1 --with-credentials"
 
-// undoers undo a change after revision 1 in each way but a rollback, and return what the user is told.
-func undoers() map[string]func(h *harness, change string) (string, error) {
+// waysToUndo undo a change after revision 1 in each way but a rollback, and return what the user is told.
+func waysToUndo() map[string]func(h *harness, change string) (string, error) {
 	ending := func(end func(h *harness) error) func(*harness, string) (string, error) {
 		return func(h *harness, change string) (string, error) {
 			h.step("start " + change)
@@ -93,7 +93,7 @@ func TestUndoing_BringsNoRevokedCredentialBack(t *testing.T) {
 			"consumer_groups: [{id: c, desc: good}], " + users("good", al), "keeps today's plugins.htpasswd-auth.users",
 		},
 	} {
-		for way, undo := range undoers() {
+		for way, undo := range waysToUndo() {
 			t.Run(name+"/"+way, func(t *testing.T) {
 				h := history(t, c.earlier+", upstreams: [{id: extra, nodes: []}]")
 				said, err := undo(h, c.later)
@@ -116,13 +116,13 @@ func TestUndoing_BringsNoRevokedCredentialBack(t *testing.T) {
 	needing := ssl("s", leaked, "type: client") + ", upstreams: [{id: u, nodes: [], scheme: https, tls: {client_cert_id: s}}], "
 	t.Run("an abort restores an ssl that is needed", func(t *testing.T) {
 		h := history(t, needing+users("good", old))
-		if said, err := undoers()["a gate"](h, "-upstream/u -ssl/s "+users("bad", al)); err != nil || !strings.Contains(said, "ssl/s comes back with its key") {
+		if said, err := waysToUndo()["a gate"](h, "-upstream/u -ssl/s "+users("bad", al)); err != nil || !strings.Contains(said, "ssl/s comes back with its key") {
 			t.Errorf("%v: says %q", err, said)
 		}
 		h.wantObjects(needing + users("good", al))
 	})
 	t.Run("a revert that needs it is refused", func(t *testing.T) {
-		_, err := undoers()["a revert"](history(t, needing+users("good", al)), "-upstream/u -ssl/s")
+		_, err := waysToUndo()["a revert"](history(t, needing+users("good", al)), "-upstream/u -ssl/s")
 		wantText(t, errors.New(fmt.Sprint(violationsIn(err))), "does not exist", keptRemedy)
 	})
 	t.Run("a rollback waits for the abort", func(t *testing.T) {
