@@ -39,6 +39,8 @@ type listGroup struct {
 	Created time.Time `json:"created,omitzero"`
 	// GRPC: it has or had data planes that are gRPC's own xDS clients.
 	GRPC bool `json:"grpc,omitempty"`
+	// Withheld: the upstream withholds it.
+	Withheld bool `json:"withheld,omitempty"`
 	// Unlisted: the upstream did not list it the last time.
 	Unlisted bool `json:"unlisted,omitempty"`
 	// UnusedHours is subscription.unused.
@@ -46,7 +48,7 @@ type listGroup struct {
 }
 
 func (g listGroup) message() *musterv1.RelayedGroup {
-	m := &musterv1.RelayedGroup{Id: g.ID, Name: g.Name, Labels: g.Labels}
+	m := &musterv1.RelayedGroup{Id: g.ID, Name: g.Name, Labels: g.Labels, Withheld: g.Withheld}
 	if !g.Created.IsZero() {
 		m.CreatedAt = timestamppb.New(g.Created)
 	}
@@ -54,7 +56,7 @@ func (g listGroup) message() *musterv1.RelayedGroup {
 }
 
 func listed(g *musterv1.RelayedGroup) listGroup {
-	l := listGroup{ID: g.GetId(), Name: g.GetName(), Labels: g.GetLabels()}
+	l := listGroup{ID: g.GetId(), Name: g.GetName(), Labels: g.GetLabels(), Withheld: g.GetWithheld()}
 	if g.GetCreatedAt() != nil {
 		l.Created = g.GetCreatedAt().AsTime()
 	}

@@ -344,7 +344,7 @@ func (s *subscriptions) dataPlanes() (n int) {
 var errNoGroup = errors.New("the upstream has no group for this relay")
 
 // ready returns nil when there is a group, and every one is served. No upstream will send a deleted or refused
-// group, so it only has to be loaded from disk.
+// group, so it only has to be loaded from disk. Nor does a group that the upstream withholds count, if the relay serves another.
 func (s *subscriptions) ready() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -357,12 +357,23 @@ func (s *subscriptions) ready() error {
 	default:
 		return errNoGroup
 	}
+	var withheld error
+	servesAny := false
 	for id, sub := range s.groups {
-		if !sub.cacheLoaded.Load() || sub.served.Load() == nil && !sub.deleted.Load() && sub.refusedAt.Load() == nil {
+		missing := sub.served.Load() == nil && !sub.deleted.Load() && sub.refusedAt.Load() == nil
+		switch {
+		case !sub.cacheLoaded.Load() || (missing && !sub.group.GetWithheld()):
 			return fmt.Errorf("group %s is not served yet", id)
+		case missing:
+			withheld = fmt.Errorf("the servers withhold group %s; muster doctor says why", id)
+		case sub.served.Load() != nil:
+			servesAny = true
 		}
 	}
-	return nil
+	if servesAny {
+		return nil
+	}
+	return withheld
 }
 
 // server returns the upstream to which most groups are connected; empty when none is.

@@ -19,6 +19,8 @@ type offeredGroups struct {
 	// grpc has the groups that have had proxyless gRPC clients since this server started. Relays
 	// hold the resources of such clients in advance, to serve them while they are cut off.
 	grpc map[string]bool
+	// withheld has the groups whose newest revision this server does not serve.
+	withheld map[string]bool
 }
 
 // update returns the offer for the store's current state, after it has noted that some groups have gRPC clients.
@@ -42,6 +44,21 @@ func (o *offeredGroups) update(store interface{ State() *state.State }, withGRPC
 	return o.offer
 }
 
+// noteWithheld marks the given groups as withheld, and no others.
+func (o *offeredGroups) noteWithheld(ids map[string]bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	before := o.withheld
+	o.withheld = ids
+	for _, groups := range []map[string]bool{before, ids} {
+		for id := range groups {
+			if g, found := o.seen.Group(id); found && g.ID() == id && before[id] != ids[id] {
+				o.set(id, g)
+			}
+		}
+	}
+}
+
 // set lists a group. g is nil for a deleted one.
 func (o *offeredGroups) set(id string, g *state.Group) {
 	var served, pending *musterv1.RelayedGroup
@@ -53,14 +70,19 @@ func (o *offeredGroups) set(id string, g *state.Group) {
 		pending = &musterv1.RelayedGroup{Id: id, CreatedAt: g.Meta().GetCreatedAt()}
 	default:
 		meta := g.Meta()
-		served = &musterv1.RelayedGroup{Id: id, Name: meta.GetName(), Labels: meta.GetLabels(), CreatedAt: meta.GetCreatedAt(), GrpcClients: o.grpc[id]}
+		served = &musterv1.RelayedGroup{
+			Id: id, Name: meta.GetName(), Labels: meta.GetLabels(), CreatedAt: meta.GetCreatedAt(), GrpcClients: o.grpc[id], Withheld: o.withheld[id],
+		}
 	}
 	o.offer = grouplist.Offer{Served: o.offer.Served.With(id, served), Pending: o.offer.Pending.With(id, pending)}
 }
 
-const grpcSearchInterval = time.Second
+const offerInterval = time.Second
 
-// findGRPCClients notes the groups whose gRPC clients use other servers.
-func (s *Server) findGRPCClients(ctx context.Context) error {
-	return every(ctx, grpcSearchInterval, func() { s.offered.update(s.store, s.fleet.GroupsWithGRPCClients()...) })
+// refreshOffer notes what the store does not know: the groups whose gRPC clients use other servers, and those that are withheld.
+func (s *Server) refreshOffer(ctx context.Context) error {
+	return every(ctx, offerInterval, func() {
+		s.offered.update(s.store, s.fleet.GroupsWithGRPCClients()...)
+		s.offered.noteWithheld(s.pub.WithheldGroups())
+	})
 }

@@ -2,13 +2,18 @@ package server
 
 import (
 	"fmt"
+	"net"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/musterhq/muster/internal/testwait"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
+	"github.com/musterhq/muster/relay"
 	"github.com/musterhq/muster/resource"
 )
 
@@ -30,6 +35,48 @@ func TestCluster_EveryServerTellsRelaysOfGRPCClients(t *testing.T) {
 			return listed["mesh"] && !listed["plain"]
 		})
 	}
+}
+
+func TestRelay_IsReadyForOtherGroupsWhileOneIsWithheld(t *testing.T) {
+	t.Parallel()
+	cfg := testConfig(t)
+	n := start(t, cfg)
+	n.group("shop")
+	n.oldGroup("old")
+	testwait.Until(t, "the old group is withheld", func() bool { return n.srv.pub.Withheld("old") != "" })
+	if err := n.stop(); err != nil { // it may have served the group's empty first revision, and would go on with that
+		t.Fatal(err)
+	}
+	n = start(t, cfg)
+	startRelay := func(id string, upstream net.Addr, groups ...string) *relay.Relay {
+		r, err := relay.New(relay.Config{
+			ID: id, Upstream: []string{upstream.String()}, Groups: groups, UpstreamInsecure: true, Insecure: true,
+			Addr: "127.0.0.1:0", DataDir: t.TempDir(), ShutdownGrace: time.Second, Logger: cfg.Logger,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var running errgroup.Group
+		running.Go(func() error { return r.Run(t.Context()) })
+		t.Cleanup(func() {
+			if err := running.Wait(); err != nil {
+				t.Error(err)
+			}
+		})
+		return r
+	}
+	both := startRelay("both", n.srv.XDSAddr())
+	below, alone := startRelay("below", both.Addr()), startRelay("alone", n.srv.XDSAddr(), "old")
+	testwait.Until(t, "the relays with another group are ready", func() bool { return both.Ready() == nil && below.Ready() == nil })
+	testwait.Until(t, "the relay without one says why it is not", func() bool { return strings.Contains(fmt.Sprint(alone.Ready()), "withhold group old") })
+
+	old, _ := n.srv.State().Group("old")
+	n.accept(old)
+	testwait.Until(t, "it is ready once the group is served", func() bool { return alone.Ready() == nil })
+	testwait.Until(t, "no group is listed as withheld", func() bool {
+		groups, err := servedGroups{n.srv}.Groups()
+		return err == nil && !slices.ContainsFunc(groups, (*musterv1.RelayedGroup).GetWithheld)
+	})
 }
 
 func TestOwners_TheDryRunOfABanNamesGRPCClients(t *testing.T) {

@@ -206,7 +206,7 @@ func (s *Server) followFiles(parts *children) (running []*child) {
 	running = append(running, parts.start("discovery documents", s.refreshDocuments), parts.start("rollouts", s.rollouts.run))
 	running = append(running, parts.start("rollout traffic", s.traffic.Run), parts.start("notifications", s.notifier.Run))
 	running = append(running, parts.start("ACME", s.acme.Run), parts.start("old groups", s.raiseGroups))
-	running = append(running, parts.start("gRPC clients", s.findGRPCClients), parts.start("traffic watches", s.leadWatches))
+	running = append(running, parts.start("offer to relays", s.refreshOffer), parts.start("traffic watches", s.leadWatches))
 	return append(running, parts.start("secrets", s.refreshSecrets), parts.start("use of API keys", s.recordKeysUsed), parts.start("audit", s.records.Run))
 }
 

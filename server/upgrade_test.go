@@ -16,19 +16,26 @@ import (
 	"github.com/musterhq/muster/server/upgrade"
 )
 
-// acceptedOldGroup stores a group of level 6 that accepts the upgrade, as the previous release could.
-func (n *node) acceptedOldGroup(id string) {
+// oldGroup stores a group of level 6, as the previous release could.
+func (n *node) oldGroup(id string) *musterv1.Group {
 	n.t.Helper()
 	group := &musterv1.Group{Id: id, Level: 6}
-	for _, cmd := range []*musterv1.Command{
-		{Command: &musterv1.Command_CreateGroup{CreateGroup: group}},
-		{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: id, Changes: []*musterv1.Change{put(serviceOf("pay", 80))}}}},
-		{Command: &musterv1.Command_ChangeGroup{ChangeGroup: upgrade.Accepting(group)}},
-	} {
-		cmd.Time = timestamppb.Now()
-		if result, err := n.srv.store.Apply(n.t.Context(), cmd); err != nil || result.Err != nil {
-			n.t.Fatal(err, result.Err)
-		}
+	n.store(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: group}})
+	n.store(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: &musterv1.CommitCommand{Group: id, Changes: []*musterv1.Change{put(serviceOf("pay", 80))}}}})
+	return group
+}
+
+// acceptedOldGroup stores such a group, which accepts the upgrade.
+func (n *node) acceptedOldGroup(id string) {
+	n.t.Helper()
+	n.store(&musterv1.Command{Command: &musterv1.Command_ChangeGroup{ChangeGroup: upgrade.Accepting(n.oldGroup(id))}})
+}
+
+func (n *node) store(cmd *musterv1.Command) {
+	n.t.Helper()
+	cmd.Time = timestamppb.Now()
+	if result, err := n.srv.store.Apply(n.t.Context(), cmd); err != nil || result.Err != nil {
+		n.t.Fatal(err, result.Err)
 	}
 }
 

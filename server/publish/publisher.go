@@ -385,6 +385,19 @@ func (p *Publisher) Withheld(id string) string {
 	return ""
 }
 
+// WithheldGroups returns the ids of the groups whose newest revision is not served.
+func (p *Publisher) WithheldGroups() map[string]bool {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	ids := map[string]bool{}
+	for id, g := range p.groups {
+		if g.withheld.Load() != nil {
+			ids[id] = true
+		}
+	}
+	return ids
+}
+
 // Compiled returns the compilation that is served for a group, or nil if there is none.
 func (p *Publisher) Compiled(id string) *compile.Compiled {
 	if g := p.group(id); g != nil {

@@ -1354,7 +1354,10 @@ type RelayedGroup struct {
 	CreatedAt *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"`
 	// The group has had proxyless gRPC clients, so a relay should hold their resources before its
 	// own first one connects.
-	GrpcClients   bool `protobuf:"varint,5,opt,name=grpc_clients,json=grpcClients,proto3" json:"grpc_clients,omitempty"`
+	GrpcClients bool `protobuf:"varint,5,opt,name=grpc_clients,json=grpcClients,proto3" json:"grpc_clients,omitempty"`
+	// The server does not serve the group's newest revision, and may have no other. A relay can be
+	// ready for its other groups without this one.
+	Withheld      bool `protobuf:"varint,6,opt,name=withheld,proto3" json:"withheld,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1420,6 +1423,13 @@ func (x *RelayedGroup) GetCreatedAt() *timestamppb.Timestamp {
 func (x *RelayedGroup) GetGrpcClients() bool {
 	if x != nil {
 		return x.GrpcClients
+	}
+	return false
+}
+
+func (x *RelayedGroup) GetWithheld() bool {
+	if x != nil {
+		return x.Withheld
 	}
 	return false
 }
@@ -1527,14 +1537,15 @@ const file_muster_v1_relay_proto_rawDesc = "" +
 	"\x06behind\x18\x03 \x01(\bR\x06behind\"s\n" +
 	"\rRelayedGroups\x12/\n" +
 	"\x06groups\x18\x01 \x03(\v2\x17.muster.v1.RelayedGroupR\x06groups\x121\n" +
-	"\apending\x18\x02 \x03(\v2\x17.muster.v1.RelayedGroupR\apending\"\x88\x02\n" +
+	"\apending\x18\x02 \x03(\v2\x17.muster.v1.RelayedGroupR\apending\"\xa4\x02\n" +
 	"\fRelayedGroup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12;\n" +
 	"\x06labels\x18\x03 \x03(\v2#.muster.v1.RelayedGroup.LabelsEntryR\x06labels\x129\n" +
 	"\n" +
 	"created_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x12!\n" +
-	"\fgrpc_clients\x18\x05 \x01(\bR\vgrpcClients\x1a9\n" +
+	"\fgrpc_clients\x18\x05 \x01(\bR\vgrpcClients\x12\x1a\n" +
+	"\bwithheld\x18\x06 \x01(\bR\bwithheld\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x012Q\n" +
