@@ -69,7 +69,7 @@ type Config struct {
 type Log struct {
 	cfg     Config
 	export  *exporter // nil without a collector
-	signIns *lru.Cache[signIn, time.Time]
+	signIns *lru.Cache[signIn, lastSignIn]
 
 	mu      sync.Mutex
 	fresh   queue
@@ -87,10 +87,16 @@ type signIn struct {
 	address netip.Addr
 }
 
+type lastSignIn struct {
+	at time.Time
+	// login: it was a call of SignIn, whose record has the caller's roles. Clients make other calls before that one.
+	login bool
+}
+
 // New returns a Log. It fails if the file cannot be written.
 func New(cfg Config) (*Log, error) {
 	l := &Log{cfg: cfg, repeats: newRepeats(cfg.Now())}
-	l.signIns, _ = lru.New[signIn, time.Time](maxSignIns) // fails only for a size below 1
+	l.signIns, _ = lru.New[signIn, lastSignIn](maxSignIns) // fails only for a size below 1
 	if cfg.OTLP != "" {
 		var err error
 		if l.export, err = newExporter(cfg); err != nil {
@@ -121,15 +127,15 @@ func (l *Log) Add(ctx context.Context, call auth.Record) {
 	switch {
 	case !from.IsValid(): // the server itself
 	case call.Method != musterv1.AccessService_SignIn_FullMethodName:
-		if !known || now.Sub(last) >= signInInterval {
-			l.signIns.Add(by, now)
+		if !known || now.Sub(last.at) >= signInInterval {
+			l.signIns.Add(by, lastSignIn{at: now})
 			l.add(record(auth.ActionSignIn, auth.ResultOK, ""), false)
 		}
 	case call.Refusal == "":
-		if known && now.Sub(last) < loginInterval {
+		if last.login && now.Sub(last.at) < loginInterval {
 			return
 		}
-		l.signIns.Add(by, now)
+		l.signIns.Add(by, lastSignIn{at: now, login: true})
 	}
 	if call.Refusal == "" && len(call.Notes) == 0 && call.Change == nil {
 		return

@@ -89,6 +89,18 @@ func wantLines(t *testing.T, got []string, want ...string) {
 	}
 }
 
+func TestLog_RecordsTheRolesOfALoginAfterAnotherCall(t *testing.T) {
+	h := newHarness(t, "")
+	login := calls("ann", "AccessService/SignIn", "")
+	login.Notes = []any{"action", "sign in", "as", "viewer"}
+	for range 2 {
+		h.Add(from(t, "10.0.0.1"), calls("ann", "AdminService/GetServerInfo", ""))
+		h.Add(from(t, "10.0.0.1"), login)
+	}
+	h.Write(t.Context())
+	wantLines(t, h.store.records(t), "ann 10.0.0.1 sign-in ok 0", "ann 10.0.0.1 sign-in ok 0 as viewer")
+}
+
 func TestLog_WhatIsRecorded(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "audit.jsonl")
 	h := newHarness(t, file)
