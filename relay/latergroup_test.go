@@ -10,6 +10,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -77,6 +78,13 @@ func TestRelay_DataPlanesOfADeletedGroupGetNothingOfTheNext(t *testing.T) {
 	testwait.Until(t, "it has the first group", old.has("first"))
 
 	// The site's relay gets the new group's revision, but never the list that announces the group.
+	// It cannot report either, so the group must be empty by then.
+	c.remove("edge", "first")
+	testwait.Until(t, "all have reported the empty revision", func() bool {
+		list := c.planes("edge")
+		return len(list.GetDataPlanes()) == 1 && list.GetDataPlanes()[0].GetRevision() == 2 && len(list.GetRelays()) == 2 &&
+			!slices.ContainsFunc(list.GetRelays(), func(r *musterv1.Relay) bool { return r.GetServedRevision() != 2 })
+	})
 	list.Store(true)
 	if _, err := c.srv.Admin().DeleteGroup(c.as(), &musterv1.DeleteGroupRequest{Group: "edge", Force: true}); err != nil {
 		t.Fatal(err)

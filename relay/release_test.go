@@ -239,7 +239,7 @@ func TestAgent_KeepsItsDeletedGroup(t *testing.T) {
 		return newRelay(t, "p", []string{c.addr()}, releasesSoon, func(cfg *Config) { cfg.Agent, cfg.Groups, cfg.DataDir = true, []string{"edge"}, dir })
 	}
 	agent := start()
-	testwait.Until(t, "it serves", func() bool { return agent.Ready() == nil })
+	testwait.Until(t, "it serves, and has reported that", func() bool { return agent.Ready() == nil && len(c.planes("edge").GetRelays()) == 1 })
 	c.deleteGroup("edge")
 	testwait.Until(t, "it stops asking", func() bool { return agent.groups.all()[0].deleted.Load() })
 	time.Sleep(3 * soon)

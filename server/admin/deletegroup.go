@@ -27,6 +27,8 @@ const (
 	emptyAttempts = 5
 	// relayInterval is the pause between two looks at the group's relays.
 	relayInterval = 100 * time.Millisecond
+	// firstReport is how long a relay or agent that has just got the group may take to report that, through the relays above it.
+	firstReport = time.Second
 )
 
 // DeleteGroup implements AdminService.
@@ -116,6 +118,9 @@ func (s *Service) stopServing(ctx context.Context, g *state.Group) (*musterv1.De
 	revision, err := s.empty(ctx, g)
 	if err != nil {
 		return nil, err
+	}
+	if s.cfg.Fleet.HasRelayWithout(g.ID()) && sleep.For(ctx, firstReport) {
+		s.cfg.Refresh(ctx)
 	}
 	empty := fleet.Version{Epoch: g.Epoch(), Revision: revision}
 	if err := s.awaitEmpty(ctx, g.ID(), empty); err != nil {

@@ -61,6 +61,19 @@ func TestDeleteGroup_WaitsForConnectedDataPlanesAndNamesTheOthers(t *testing.T) 
 	}
 }
 
+func TestDeleteGroup_WaitsForTheFirstReportOfARelay(t *testing.T) {
+	h := history(t, plannedObjects)
+	h.fleet.Published("g", fleet.Version{Epoch: 1, Revision: 1})
+	h.fleet.MergePeerRelays("peer", []*musterv1.RelayState{{Id: "new", Connected: true}})
+	h.svc.cfg.Refresh = func(context.Context) {
+		if h.current().View().Len() == 0 {
+			h.fleet.MergePeerRelays("peer", []*musterv1.RelayState{{Id: "new", Connected: true, Groups: []*musterv1.RelayedVersion{{Group: "g", Epoch: 1, Revision: 1}}}})
+		}
+	}
+	_, err := h.forceDeletion("")
+	wantText(t, err, "is empty but not deleted", "relay new")
+}
+
 func TestDeleteGroup_EmptiesAgainAfterAWrite(t *testing.T) {
 	for writes, deleted := range map[int]bool{1: true, emptyAttempts: false} {
 		h := history(t, plannedObjects)

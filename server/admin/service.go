@@ -70,6 +70,7 @@ type Compiler interface {
 type Fleet interface {
 	List(group string, opts fleet.ListOptions) []*musterv1.DataPlane
 	Relays(group string) []*musterv1.Relay
+	HasRelayWithout(group string) bool
 	Wait(ctx context.Context, group string, spec fleet.WaitSpec, progress func(*musterv1.WaitResponse) error) error
 	// Live counts the data planes that are connected to any server, LiveHere those on this
 	// one.

@@ -96,6 +96,13 @@ func (r *Registry) AllRelayStates() (all []*musterv1.RelayState) {
 	return all
 }
 
+// HasRelayWithout reports whether a connected relay or agent of any server has not reported a group.
+func (r *Registry) HasRelayWithout(groupID string) bool {
+	return slices.ContainsFunc(r.relayReports(true), func(s relayReport) bool {
+		return s.GetConnected() && !slices.ContainsFunc(s.GetGroups(), func(v *musterv1.RelayedVersion) bool { return v.GetGroup() == groupID })
+	})
+}
+
 // Relays returns the relays and agents of all servers that serve a group, by id.
 func (r *Registry) Relays(groupID string) []*musterv1.Relay { return r.RelayLister()(groupID) }
 
