@@ -410,7 +410,7 @@ test("people see only the forms that their role allows", async () => {
   });
   await tenant.route(/can-i.*owner=pay/, (route) => ownersKnown.then(() => route.continue()));
   await open("default/add/service", tenant);
-  await fill(tenant, { Name: "pay", Hosts: "pay.test", Nodes: muster.echo });
+  await fill(tenant, { Name: "pay", Hosts: "pay.test", Nodes: "127.0.0.1:1" });
   assert.equal(await tenant.locator("main form:invalid").count(), 1);
   tellOwners();
   await tenant.locator("main form:valid").waitFor();
