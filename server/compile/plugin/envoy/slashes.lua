@@ -103,7 +103,7 @@ function envoy_on_request(request)
     if route.filters ~= filters or filters == "unknown" then -- the first route has decided which filters run
       return request:respond({[":status"] = "308", location = path .. query}, "")
     end
-  elseif merge(path) ~= path then
+  elseif merge(path) ~= path and not path:find(";", 1, true) then -- a redirect would avoid the refusal of parameters
     return visit(request, merge(path), {"merged", path, route.identity, route.filters})
   end
   compare_readings(request, route, path)
