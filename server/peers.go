@@ -66,7 +66,7 @@ func (p peerMessages) handle(ctx context.Context, message []byte) ([]byte, error
 	case *musterv1.PeerMessage_TrafficRequest:
 		answer.Message = &musterv1.PeerMessage_TrafficResponse{TrafficResponse: p.top.Get(q.TrafficRequest)}
 	case *musterv1.PeerMessage_RolloutProgressRequest:
-		answer.Message = &musterv1.PeerMessage_RolloutProgress{RolloutProgress: p.rollouts.progressHere(q.RolloutProgressRequest.GetGroup())}
+		answer.Message = &musterv1.PeerMessage_RolloutProgress{RolloutProgress: p.rollouts.shownProgress(q.RolloutProgressRequest.GetGroup())}
 	default:
 		return nil, errors.New("unknown kind of message")
 	}

@@ -77,6 +77,17 @@ func (r *rollouts) progressHere(group string) *musterv1.RolloutProgress {
 	return w.lastSaw
 }
 
+// shownProgress is progressHere, but also describes a rollout that has no judge because of the upgrade check.
+func (r *rollouts) shownProgress(group string) *musterv1.RolloutProgress {
+	if g, found := r.s.store.State().Group(group); found && g.Rollout() != nil {
+		if changes := r.upgradeChanges(g); changes.Withhold(g) {
+			status := "waiting, because the group is withheld: " + changes.Why()
+			return rollout.JudgeOf(g, nil).Suspended(g.Rollout(), status, time.Now())
+		}
+	}
+	return r.progressHere(group)
+}
+
 // progress returns the leader's last observation, or nil if the leader does not respond.
 func (r *rollouts) progress(ctx context.Context, group string) *musterv1.RolloutProgress {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
@@ -120,11 +131,15 @@ func (r *rollouts) judgeOf(g *state.Group) *rollout.Judge {
 	switch {
 	case served != nil && served.Epoch() == g.Epoch() && served.Rollout().GetId() == g.Rollout().GetId():
 		return rollout.JudgeOf(served, stable)
-	case upgrade.Changes(r.s.pub.Report(g.ID()).GetUpgradeChanges()).Withhold(g):
+	case r.upgradeChanges(g).Withhold(g):
 	case r.s.pub.Withheld(g.ID()) != "":
 		return rollout.JudgeOf(g, nil)
 	}
 	return nil
+}
+
+func (r *rollouts) upgradeChanges(g *state.Group) upgrade.Changes {
+	return r.s.pub.Report(g.ID()).GetUpgradeChanges()
 }
 
 // newRolloutWatch returns a watch of the group's running rollout. previous is the group's last watch, or nil.

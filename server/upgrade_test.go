@@ -101,3 +101,25 @@ func TestRaiseGroups_TheNextLeaderFinishesAndNoGroupIsRaisedTwice(t *testing.T) 
 		}
 	}
 }
+
+func TestGetRollout_SaysThatItsGroupIsWithheld(t *testing.T) {
+	t.Parallel()
+	n := start(t, testConfig(t))
+	group := n.oldGroup("old")
+	commit := &musterv1.CommitCommand{Group: "old", Changes: []*musterv1.Change{put(serviceOf("pay", 81))}}
+	commit.Rollout = &musterv1.RolloutTransition{
+		Action: musterv1.RolloutAction_ROLLOUT_ACTION_START,
+		Plan:   &musterv1.RolloutPlan{Steps: []*musterv1.RolloutStep{{Percent: 100, Approve: true}}},
+	}
+	n.store(&musterv1.Command{Command: &musterv1.Command_Commit{Commit: commit}})
+	shows := func(withheld bool) func() bool {
+		return func() bool {
+			resp, err := n.srv.admin.GetRollout(n.ctx(), &musterv1.GetRolloutRequest{Group: "old"})
+			p := resp.GetProgress()
+			return err == nil && len(p.GetChanges()) == 1 && strings.Contains(p.GetStatus(), "withheld: the upgrade to 0.8") == withheld
+		}
+	}
+	testwait.Until(t, "the progress names the upgrade", shows(true))
+	n.store(&musterv1.Command{Command: &musterv1.Command_ChangeGroup{ChangeGroup: upgrade.Accepting(group)}})
+	testwait.Until(t, "the rollout goes on", shows(false))
+}

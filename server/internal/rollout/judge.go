@@ -157,6 +157,13 @@ func (j *Judge) Decide(r *musterv1.Rollout, epoch uint64, planes []*musterv1.Dat
 	return s.act(musterv1.RolloutAction_ROLLOUT_ACTION_REVERT, "step %d did not pass before the plan's deadline: %s", r.GetStep()+1, why)
 }
 
+// Suspended returns the progress of a rollout that nobody decides on, and whose data planes cannot be observed.
+func (j *Judge) Suspended(r *musterv1.Rollout, status string, now time.Time) *musterv1.RolloutProgress {
+	p := j.observe(r, nil, now).progress
+	p.Status = status
+	return p
+}
+
 // overdue reports whether the deadline has passed. Neither the count before the first step uses it up, nor the hold
 // that a new leader repeats.
 func (j *Judge) overdue(s *situation) bool {
