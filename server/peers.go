@@ -19,6 +19,7 @@ type peerMessages struct {
 	lease    func(*musterv1.LeaseRequest) (*musterv1.LeaseResponse, error)
 	report   func(context.Context, *musterv1.ServerReportRequest) (*musterv1.ServerReport, error)
 	session  func(context.Context, *musterv1.ConsoleSessionRequest) (*musterv1.ConsoleSessionResponse, error)
+	progress func(group string) *musterv1.RolloutProgress
 	rollouts *rollouts
 	top      *top.Board
 }
@@ -66,7 +67,7 @@ func (p peerMessages) handle(ctx context.Context, message []byte) ([]byte, error
 	case *musterv1.PeerMessage_TrafficRequest:
 		answer.Message = &musterv1.PeerMessage_TrafficResponse{TrafficResponse: p.top.Get(q.TrafficRequest)}
 	case *musterv1.PeerMessage_RolloutProgressRequest:
-		answer.Message = &musterv1.PeerMessage_RolloutProgress{RolloutProgress: p.rollouts.shownProgress(q.RolloutProgressRequest.GetGroup())}
+		answer.Message = &musterv1.PeerMessage_RolloutProgress{RolloutProgress: p.progress(q.RolloutProgressRequest.GetGroup())}
 	default:
 		return nil, errors.New("unknown kind of message")
 	}

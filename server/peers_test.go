@@ -44,6 +44,7 @@ func FuzzPeerMessage(f *testing.F) {
 		func(context.Context, *musterv1.ConsoleSessionRequest) (*musterv1.ConsoleSessionResponse, error) {
 			return &musterv1.ConsoleSessionResponse{}, nil
 		},
+		(&rollouts{}).progressHere,
 		&rollouts{},
 		top.New(top.Config{Group: func(string) (*state.Group, bool) { return nil, false }}),
 	}

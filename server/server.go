@@ -306,7 +306,8 @@ func (s *Server) openStore() (err error) {
 	}
 	store.CheckServers = func(ctx context.Context, need release.Number) error { return s.present.checkServers(ctx, need) }
 	store.Handle = func(ctx context.Context, _ string, message []byte) ([]byte, error) {
-		return peerMessages{s.present, s.admin.CommitForwarded, s.leaseToPeer, s.report, s.console.Session, s.rollouts, s.top}.handle(ctx, message)
+		messages := peerMessages{s.present, s.admin.CommitForwarded, s.leaseToPeer, s.report, s.console.Session, s.rollouts.shownProgress, s.rollouts, s.top}
+		return messages.handle(ctx, message)
 	}
 	store.TLSContent = s.renewedContent(auth.TLSFiles{CertFile: s.cfg.RaftTLS.CertFile, KeyFile: s.cfg.RaftTLS.KeyFile, ClientCAFile: s.cfg.RaftTLS.CAFile})
 	s.store, err = raftstore.Open(store)
