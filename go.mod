@@ -2,6 +2,9 @@ module github.com/musterhq/muster
 
 go 1.27.0
 
+// Go 1.27 prefers P-384 to X25519. With a peer that lacks ML-KEM, that costs three times the CPU, or a second ClientHello.
+godebug tlsdemote256ecc=0
+
 require (
 	cel.dev/expr v0.27.0
 	filippo.io/age v1.4.0

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/musterhq/muster/internal/deadpeer"
 )
 
 // handshakeTimeout bounds everything before the first message of a connection.
@@ -20,6 +22,10 @@ const handshakeTimeout = 5 * time.Second
 
 // dialTimeout bounds a dial.
 const dialTimeout = 3 * time.Second
+
+// deadPeerLimit is how long another server's machine may be silent. A deadline for a whole exchange would also end
+// connections that are merely slow.
+const deadPeerLimit = 4 * time.Second
 
 // The limits of the port: all connections, and those in their handshake.
 const (
@@ -156,7 +162,7 @@ func (w *wire) dial(ctx context.Context, addr, proto, wantID string) (*peerConn,
 	if err != nil {
 		return nil, err
 	}
-	tuneConn(raw)
+	deadpeer.Watch(raw, deadPeerLimit)
 	if proto == protoRaft {
 		raw = &slowConn{Conn: raw, answered: func(within time.Duration) bool {
 			return time.Since(w.followers.confirmedAt(raft.ServerAddress(addr))) < within

@@ -28,7 +28,7 @@ func firstBytes(entries []*raft.Log) []*raft.Log {
 }
 
 // slowConn extends its deadlines while the server answers heartbeats on another connection:
-// raft sets one deadline for an exchange, whatever its size. tuneConn detects dead hosts.
+// raft sets one deadline for an exchange, whatever its size. deadPeerLimit detects dead hosts.
 type slowConn struct {
 	net.Conn
 	// answered reports whether the server has answered a heartbeat within a time.

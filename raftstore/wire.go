@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 
+	"github.com/musterhq/muster/internal/deadpeer"
 	"github.com/musterhq/muster/internal/names"
 	quietlog "github.com/musterhq/muster/internal/quiet"
 	"github.com/musterhq/muster/internal/sleep"
@@ -109,7 +110,7 @@ func (l streamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.C
 }
 
 // rpcTimeout bounds one exchange of raft with a server that answers no heartbeats either; a
-// host that is gone is noticed much sooner, by tuneConn.
+// host that is gone is noticed much sooner, after deadPeerLimit.
 const rpcTimeout = 20 * time.Second
 
 // openTransport binds the raft port, or makes a transport in memory for a
@@ -249,7 +250,7 @@ func (w *wire) accept(ctx context.Context, s *Store, wg *sync.WaitGroup) {
 }
 
 func (w *wire) admit(ctx context.Context, s *Store, raw net.Conn) {
-	tuneConn(raw)
+	deadpeer.Watch(raw, deadPeerLimit)
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	c, err := w.greet(ctx, raw)

@@ -63,7 +63,7 @@ func (c *checker) upstream(path string, u *musterv1.Upstream, stream bool) {
 	if u.GetTls() != nil {
 		c.upstreamTLS(at("tls"), u.GetTls())
 	}
-	if UsesTLS(u) && !c.validator.Stored {
+	if !c.validator.Stored {
 		c.verification(path, u)
 	}
 	if u.GetChecks() != nil {

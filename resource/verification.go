@@ -26,22 +26,26 @@ func HasServerName(u *musterv1.Upstream) bool {
 	})
 }
 
-// verification checks that an upstream with TLS says what its nodes must prove.
+// verification checks that an upstream says what its nodes must prove to requests and probes with TLS.
 func (c *checker) verification(path string, u *musterv1.Upstream) {
-	tls := u.GetTls()
+	tls, active, probeHasTLS := u.GetTls(), u.GetChecks().GetActive(), ProbeOf(u).TLS
 	hasNodes := len(u.GetNodes()) > 0 || u.GetServiceName() != ""
 	named := HasServerName(u) || tls.GetSni() != "" || len(tls.GetSubjectAltNames()) > 0
 	chosen := tls != nil && tls.Verify != nil
-	if hasNodes && !named && !chosen {
-		c.add(joinPath(path, "tls"), CodeRequired, "the nodes are IP addresses, so the name in their certificates is unknown",
-			"set tls.sni to that name, or tls.verify to false to accept any certificate")
+	const unknown = "the nodes are IP addresses, so the name in their certificates is unknown"
+	switch {
+	case !hasNodes || named || chosen:
+	case UsesTLS(u):
+		c.add(joinPath(path, "tls"), CodeRequired, unknown, "set tls.sni to that name, or tls.verify to false to accept any certificate")
+	case probeHasTLS && ProbeVerifies(u) && active.GetHost() == "":
+		c.add(joinPath(path, "checks.active.host"), CodeRequired, unknown, "set it to that name, or https_verify_certificate to false to accept any certificate")
 	}
 
-	active, at := u.GetChecks().GetActive(), joinPath(path, "checks.active.https_verify_certificate")
+	at := joinPath(path, "checks.active.https_verify_certificate")
 	switch {
-	case active == nil || active.HttpsVerifyCertificate == nil || active.GetType() == "tcp":
-	case Verifies(tls) && !active.GetHttpsVerifyCertificate():
-		c.add(at, CodeUnsupported, "probes verify certificates as requests do, according to tls.verify", "remove it, or set tls.verify to false too")
+	case !probeHasTLS:
+	case probeOptsOut(u) && ProbeVerifies(u):
+		c.add(at, CodeUnsupported, "on the port of requests, probes verify certificates as requests do, according to tls.verify", "remove it, or set tls.verify to false too")
 	case !Verifies(tls) && active.GetHttpsVerifyCertificate(): // APISIX's tools write this default out
 		c.warn(at, "has no effect: with tls.verify false, probes accept any certificate too", "remove it, or tls.verify")
 	}

@@ -205,7 +205,7 @@ func TestForward_SmallHTTP2BodiesArriveWhole(t *testing.T) {
 	}
 }
 
-func TestForward_DeadHTTP2UpstreamIsNoticed(t *testing.T) {
+func TestForward_FrozenHTTP2UpstreamTimesOut(t *testing.T) {
 	// The kernel completes connections to this socket, and nobody reads them.
 	dead, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -213,10 +213,9 @@ func TestForward_DeadHTTP2UpstreamIsNoticed(t *testing.T) {
 	}
 	defer dead.Close()
 	l := newLab(t)
-	l.gw.pingInterval = 50 * time.Millisecond
-	l.apply(res("c", clusterOf("c", options(`{"explicitHttpConfig":{"http2ProtocolOptions":{}}}`))), assignmentOf("c", dead.Addr().String()), catchAll(to("/", "c")))
-	if got := l.dial().ask(usual("/")); got != http.StatusServiceUnavailable {
+	l.apply(res("c", clusterOf("c", options(`{"explicitHttpConfig":{"http2ProtocolOptions":{}}}`))), assignmentOf("c", dead.Addr().String()),
+		catchAll(to("/", "c", `"idleTimeout":"0.1s"`)))
+	if got := l.dial().ask(usual("/")); got != http.StatusGatewayTimeout {
 		t.Errorf("got %d", got)
 	}
-	testwait.Until(t, "the connection is closed", func() bool { return l.metric("upstream_connections") == 0 })
 }

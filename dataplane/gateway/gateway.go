@@ -125,7 +125,7 @@ type Gateway struct {
 	resolver      names.Resolver // of upstreams
 	dnsRefresh    time.Duration
 	finishTimeout time.Duration
-	pingInterval  time.Duration
+	deadPeerLimit time.Duration
 	localAddress  string
 	admission     *admission
 	stats         stats
@@ -186,7 +186,7 @@ func New(cfg Config) (*Gateway, error) {
 	cfg.Disk = cmp.Or(cfg.Disk, disk.New(cfg.CacheDir))
 	g := &Gateway{
 		cfg: cfg, log: cfg.Logger, filterTypes: filterTypes(), now: time.Now,
-		dnsRefresh: dnsRefresh, finishTimeout: finishTimeout, pingInterval: pingInterval, localAddress: localAddress(),
+		dnsRefresh: dnsRefresh, finishTimeout: finishTimeout, deadPeerLimit: deadPeerLimit, localAddress: localAddress(),
 		admission: newAdmission(cfg, int64(openfiles.Limit())), assignments: map[string]*assignment{}, listeners: map[string]*listenerServer{}, streams: map[string]*streamServer{},
 	}
 	g.metrics = newMetrics(cmp.Or(cfg.MetricsIdleTime, node.MetricsIdleTime), cmp.Or(cfg.MetricsMaxSeries, node.MetricsMaxSeries), g.log)

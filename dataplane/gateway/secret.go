@@ -109,7 +109,10 @@ func covers(name string) stringMatch {
 	}
 }
 
-var errPeerCertificate = errors.New("the peer's certificate is not accepted")
+var (
+	errPeerCertificate = errors.New("the peer's certificate is not accepted")
+	errNoNameMatches   = fmt.Errorf("%w: no name matches", errPeerCertificate)
+)
 
 // verify checks a peer's certificates. As in Envoy, any certificate is accepted if there
 // are no roots.
@@ -140,7 +143,7 @@ func (v *validation) verify(certs []*x509.Certificate, use x509.ExtKeyUsage) err
 		}
 	}
 	if len(v.sans) > 0 && !v.matchesName(certs[0]) {
-		return fmt.Errorf("%w: no name matches", errPeerCertificate)
+		return errNoNameMatches
 	}
 	return nil
 }

@@ -14,7 +14,9 @@ import (
 // refuses every other message and field by name. Messages of google.protobuf are
 // leaves. Each HTTP filter lists its own messages: see filterType.
 const supportedFields = `
-envoy.config.cluster.v3.Cluster: name type eds_cluster_config connect_timeout lb_policy load_assignment health_checks typed_extension_protocol_options dns_lookup_family outlier_detection ring_hash_lb_config least_request_lb_config common_lb_config transport_socket ignore_health_on_host_removal circuit_breakers respect_dns_ttl per_connection_buffer_limit_bytes
+envoy.config.cluster.v3.Cluster: name type eds_cluster_config connect_timeout lb_policy load_assignment health_checks typed_extension_protocol_options dns_lookup_family outlier_detection ring_hash_lb_config least_request_lb_config common_lb_config transport_socket transport_socket_matches ignore_health_on_host_removal circuit_breakers respect_dns_ttl per_connection_buffer_limit_bytes
+envoy.config.cluster.v3.Cluster.TransportSocketMatch: name match transport_socket
+envoy.extensions.transport_sockets.raw_buffer.v3.RawBuffer:
 envoy.config.cluster.v3.Cluster.EdsClusterConfig: eds_config service_name
 envoy.config.cluster.v3.Cluster.CommonLbConfig: healthy_panic_threshold
 envoy.config.cluster.v3.Cluster.RingHashLbConfig: minimum_ring_size maximum_ring_size hash_function
@@ -22,7 +24,7 @@ envoy.config.cluster.v3.Cluster.LeastRequestLbConfig: choice_count active_reques
 envoy.config.cluster.v3.OutlierDetection: consecutive_5xx consecutive_gateway_failure consecutive_local_origin_failure interval base_ejection_time max_ejection_time max_ejection_percent max_ejection_time_jitter enforcing_consecutive_5xx enforcing_consecutive_gateway_failure enforcing_consecutive_local_origin_failure enforcing_success_rate enforcing_local_origin_success_rate enforcing_failure_percentage split_external_local_origin_errors always_eject_one_host successful_active_health_check_uneject_host
 envoy.config.cluster.v3.CircuitBreakers: thresholds
 envoy.config.cluster.v3.CircuitBreakers.Thresholds: priority max_connections max_pending_requests max_requests max_retries
-envoy.config.core.v3.HealthCheck: timeout interval unhealthy_threshold healthy_threshold http_health_check tcp_health_check no_traffic_interval no_traffic_healthy_interval unhealthy_interval
+envoy.config.core.v3.HealthCheck: timeout interval unhealthy_threshold healthy_threshold http_health_check tcp_health_check no_traffic_interval no_traffic_healthy_interval unhealthy_interval transport_socket_match_criteria
 envoy.config.core.v3.HealthCheck.HttpHealthCheck: host path request_headers_to_add expected_statuses retriable_statuses method codec_client_type
 envoy.config.core.v3.HealthCheck.TcpHealthCheck:
 envoy.type.v3.Int64Range: start end

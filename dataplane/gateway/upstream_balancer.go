@@ -13,7 +13,8 @@ import (
 // member is a host with its weight in a set.
 type member struct {
 	*host
-	weight uint32
+	weight float64
+	node   int // as in endpoint
 }
 
 // balancer picks one of a set of hosts. It is safe for concurrent use.
@@ -21,14 +22,14 @@ type balancer interface {
 	pick(hash uint64, attempt int) *host
 }
 
-// newBalancer returns a balancer over members, nil when there are none.
-func newBalancer(cfg *clusterConfig, members []member) balancer {
+// newBalancer returns a balancer over members, nil when there are none. absent is the weight of the nodes that have no healthy address.
+func newBalancer(cfg *clusterConfig, members []member, absent float64) balancer {
 	if len(members) == 0 {
 		return nil
 	}
 	switch cfg.policy {
 	case clusterv3.Cluster_RING_HASH:
-		return newRing(members, cfg.minRing, cfg.maxRing)
+		return newRing(members, absent, cfg.minRing, cfg.maxRing)
 	case clusterv3.Cluster_RANDOM:
 		return randomBalancer(members)
 	case clusterv3.Cluster_LEAST_REQUEST:
@@ -37,13 +38,13 @@ func newBalancer(cfg *clusterConfig, members []member) balancer {
 		}
 		bias := cfg.bias
 		return newSchedule(members, func(m member) float64 {
-			return float64(m.weight) / math.Pow(float64(m.requests.Load()+1), bias)
+			return m.weight / math.Pow(float64(m.requests.Load()+1), bias)
 		})
 	}
 	if equalWeights(members) {
 		return &roundRobin{members: members}
 	}
-	return newSchedule(members, func(m member) float64 { return float64(m.weight) })
+	return newSchedule(members, func(m member) float64 { return m.weight })
 }
 
 func equalWeights(members []member) bool {

@@ -15,11 +15,14 @@ import (
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	endpointv3 "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
+	rawbufferv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/raw_buffer/v3"
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 	upstreamsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/upstreams/http/v3"
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	nodes "github.com/musterhq/muster/internal/assignment"
+	"github.com/musterhq/muster/internal/probesocket"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -89,6 +92,9 @@ func (g *Gateway) decodeCluster(body *anypb.Any) (*clusterConfig, error) {
 		return nil, errOnlyForEnvoy
 	}
 	discovered := takeAgentSource(m)
+	if err := probesocket.Unfold(m); err != nil {
+		return nil, err
+	}
 	if err := g.checker.check(m); err != nil {
 		return nil, err
 	}
@@ -146,7 +152,10 @@ func newClusterConfig(m *clusterv3.Cluster) (*clusterConfig, error) {
 	}
 	c.healthFingerprint = fingerprintOf(&clusterv3.Cluster{HealthChecks: m.GetHealthChecks(), OutlierDetection: m.GetOutlierDetection()}) +
 		fingerprintOf(&upstreamsv3.HttpProtocolOptions{OutlierDetection: opts.GetOutlierDetection()})
-	return c, c.setTransport(m, opts)
+	if err := c.setTransport(m, opts); err != nil {
+		return nil, err
+	}
+	return c, c.setProbeSocket(m)
 }
 
 // unbounded refuses limits that the gateway does not enforce. A very high one counts as
@@ -243,20 +252,42 @@ func (c *clusterConfig) setTransport(m *clusterv3.Cluster, opts *upstreamsv3.Htt
 		CommonHttpProtocolOptions: common, UpstreamProtocolOptions: opts.GetUpstreamProtocolOptions(),
 		UpstreamHttpProtocolOptions: opts.GetUpstreamHttpProtocolOptions(),
 	})
-	if m.GetTransportSocket() == nil {
+	var err error
+	if t.tls, err = socketTLS(m.GetTransportSocket()); err != nil {
+		return fmt.Errorf("transport_socket: %w", err)
+	}
+	if t.tls != nil {
+		t.tls.autoSNI = t.autoSNI
+		t.tls.sniSAN = opts.GetUpstreamHttpProtocolOptions().GetAutoSanValidation()
+	}
+	return nil
+}
+
+// setProbeSocket sets the TLS of the active check.
+func (c *clusterConfig) setProbeSocket(m *clusterv3.Cluster) (err error) {
+	socket := probesocket.Of(m)
+	if socket == nil && len(m.GetTransportSocketMatches()) > 0 {
+		return errors.New("transport_socket_matches: only one is supported, whose match equals the health check's transport_socket_match_criteria")
+	}
+	if c.check == nil {
 		return nil
 	}
-	u := &tlsv3.UpstreamTlsContext{}
-	if err := m.GetTransportSocket().GetTypedConfig().UnmarshalTo(u); err != nil {
-		return fmt.Errorf("transport_socket: %w", err)
+	if c.check.tls, err = socketTLS(cmp.Or(socket, m.GetTransportSocket())); err != nil {
+		return fmt.Errorf("transport_socket_matches: %w", err)
 	}
-	var err error
-	if t.tls, err = newUpstreamTLS(u); err != nil {
-		return fmt.Errorf("transport_socket: %w", err)
-	}
-	t.tls.autoSNI = t.autoSNI
-	t.tls.sniSAN = opts.GetUpstreamHttpProtocolOptions().GetAutoSanValidation()
 	return nil
+}
+
+// socketTLS returns the TLS settings of a transport socket, or nil for plaintext. The socket may be nil.
+func socketTLS(socket *corev3.TransportSocket) (*upstreamTLS, error) {
+	if socket == nil || socket.GetTypedConfig().MessageIs(&rawbufferv3.RawBuffer{}) {
+		return nil, nil
+	}
+	context := &tlsv3.UpstreamTlsContext{}
+	if err := socket.GetTypedConfig().UnmarshalTo(context); err != nil {
+		return nil, err
+	}
+	return newUpstreamTLS(context)
 }
 
 func (g *Gateway) decodeAssignment(body *anypb.Any) (*assignment, error) {
@@ -277,6 +308,9 @@ func newAssignment(m *endpointv3.ClusterLoadAssignment, names bool) (*assignment
 				return nil, fmt.Errorf("endpoints[%d].lb_endpoints[%d]: %w", i, j, err)
 			}
 			e.priority = l.GetPriority()
+			if nodes.IsNode(l) {
+				e.node = i + 1
+			}
 			a.endpoints = append(a.endpoints, e)
 		}
 	}

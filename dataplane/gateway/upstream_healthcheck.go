@@ -1,17 +1,15 @@
 package gateway
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
-	"net/url"
 	"time"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
+	typev3 "github.com/envoyproxy/go-control-plane/envoy/type/v3"
 
 	"github.com/musterhq/muster/internal/sleep"
 )
@@ -20,7 +18,8 @@ import (
 type healthCheck struct {
 	timeout, interval, unhealthyInterval time.Duration
 	unhealthyAfter, healthyAfter         int
-	http                                 *httpCheck // else tcp
+	http                                 *httpCheck   // else tcp
+	tls                                  *upstreamTLS // nil for plaintext
 }
 
 type httpCheck struct {
@@ -28,6 +27,7 @@ type httpCheck struct {
 	expected           [][2]int64 // half-open ranges; 200 when empty
 	retriable          [][2]int64 // any other status makes the host unhealthy at once
 	headers            mutations
+	http2              bool
 }
 
 func newHealthCheck(list []*corev3.HealthCheck) (*healthCheck, error) {
@@ -55,6 +55,12 @@ func newHealthCheck(list []*corev3.HealthCheck) (*healthCheck, error) {
 	case *corev3.HealthCheck_HttpHealthCheck_:
 		h := k.HttpHealthCheck
 		c.http = &httpCheck{host: h.GetHost(), path: h.GetPath(), method: http.MethodGet}
+		switch codec := h.GetCodecClientType(); codec {
+		case typev3.CodecClientType_HTTP1, typev3.CodecClientType_HTTP2:
+			c.http.http2 = codec == typev3.CodecClientType_HTTP2
+		default:
+			return nil, fmt.Errorf("codec_client_type %s is not supported", codec)
+		}
 		if h.GetMethod() != corev3.RequestMethod_METHOD_UNSPECIFIED {
 			c.http.method = h.GetMethod().String()
 		}
@@ -112,9 +118,11 @@ func (c *cluster) isReady() bool {
 // checkHost checks one host until ctx ends.
 func (c *cluster) checkHost(ctx context.Context, e endpoint, h *host, first bool) {
 	hc := c.cfg.check
+	p := c.gw.newProber(ctx, c.cfg, &e)
+	defer p.close()
 	good, bad := 0, 0
 	for {
-		err := hc.run(ctx, c, &e)
+		err := p.run(ctx)
 		if ctx.Err() != nil {
 			if first {
 				c.answered()
@@ -125,7 +133,8 @@ func (c *cluster) checkHost(ctx context.Context, e endpoint, h *host, first bool
 			good, bad = good+1, 0
 		} else {
 			good, bad = 0, bad+1
-			if errors.Is(err, errCheckFinal) {
+			h.probeError.Store(new(p.explain(err)))
+			if status, ok := errors.AsType[*statusError](err); ok && status.final {
 				bad = max(bad, hc.unhealthyAfter)
 			}
 		}
@@ -165,75 +174,6 @@ func (c *cluster) recordCheck(h *host, e endpoint, good, bad int, err error) {
 	}
 	if now != was {
 		c.gw.log.Info("endpoint health changed", "cluster", c.cfg.name, "endpoint", e.address, "healthy", !now, "error", err)
-	}
-}
-
-// run makes one check.
-func (hc *healthCheck) run(ctx context.Context, c *cluster, e *endpoint) error {
-	ctx, cancel := context.WithTimeout(ctx, hc.timeout)
-	defer cancel()
-	address := e.checkAddress()
-	if t := c.cfg.transport.tls; t != nil && t.autoHost {
-		ctx = withTarget(ctx, target{serverName: serverNameOf(e.hostname)})
-	}
-	if hc.http == nil {
-		return hc.checkTCP(ctx, c, address)
-	}
-	return hc.checkHTTP(ctx, c, e, address)
-}
-
-var (
-	errCheck      = errors.New("health check failed")
-	errCheckFinal = fmt.Errorf("%w at once", errCheck)
-)
-
-func (hc *healthCheck) checkTCP(ctx context.Context, c *cluster, address string) error {
-	d := dialer{gw: c.gw, lifetime: c.ctx, timeout: hc.timeout, tls: c.cfg.transport.tls}
-	conn, err := d.dial(ctx, "tcp", address)
-	if err != nil {
-		return err
-	}
-	return conn.Close()
-}
-
-func (hc *healthCheck) checkHTTP(ctx context.Context, c *cluster, e *endpoint, address string) error {
-	h := hc.http
-	scheme := "http"
-	if c.cfg.transport.tls != nil {
-		scheme = "https"
-	}
-	path, query, _ := cutQuery(cmp.Or(h.path, "/"))
-	u := &url.URL{Scheme: scheme, Host: address, Opaque: path, RawQuery: query}
-	req := (&http.Request{Method: h.method, URL: u, Header: http.Header{"User-Agent": {"muster-gateway/hc"}}, Host: address}).WithContext(ctx)
-	switch {
-	case e.checkHost != "":
-		req.Host = e.checkHost
-	case h.host != "":
-		req.Host = h.host
-	case e.hostname != "":
-		req.Host = e.hostname
-	default:
-		req.Host = c.cfg.name // as Envoy does
-	}
-	for _, m := range h.headers {
-		req.Header[m.name] = []string{m.value.literal}
-	}
-	resp, err := c.transport.checks.RoundTrip(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	// Read a little, so that the connection can be used again.
-	if _, err := io.CopyN(io.Discard, resp.Body, 1<<16); err != nil && !errors.Is(err, io.EOF) {
-		return err
-	}
-	switch status := int64(resp.StatusCode); {
-	case h.expects(status):
-		return nil
-	case inRanges(h.retriable, status):
-		return fmt.Errorf("%w: status %d", errCheck, status)
-	default:
-		return fmt.Errorf("%w: status %d", errCheckFinal, status)
 	}
 }
 

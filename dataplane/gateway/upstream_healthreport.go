@@ -28,7 +28,11 @@ func (c *cluster) appendDown(down []*musterv1.DownNode, now time.Time) []*muster
 	for _, e := range c.resolved {
 		switch h := c.hosts[e.hostKey]; {
 		case c.cfg.check != nil && (h.failed.Load() || h.pending()):
-			down = append(down, &musterv1.DownNode{Cluster: c.cfg.name, Address: e.address, Reason: node.Active})
+			n := &musterv1.DownNode{Cluster: c.cfg.name, Address: e.address, Reason: node.Active}
+			if text := h.probeError.Load(); text != nil {
+				n.ProbeError = *text
+			}
+			down = append(down, n)
 			if h.pending() {
 				healthy++
 			}

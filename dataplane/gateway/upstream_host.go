@@ -25,6 +25,8 @@ type host struct {
 	failed  atomic.Bool // by the active check
 	checked atomic.Bool // the active check has had a result
 	ejected atomic.Bool // by outlier detection
+	// probeError explains the last active check that failed.
+	probeError atomic.Pointer[string]
 
 	consecutive5xx, consecutiveGateway, consecutiveLocal atomic.Uint32
 	ejections                                            atomic.Uint32
@@ -63,6 +65,7 @@ type endpoint struct {
 	hostKey
 	weight     uint32
 	priority   uint32
+	node       int  // endpoints with the same number above 0 are the addresses of one node, and share its weight
 	unhealthy  bool // by the assignment
 	checkPort  uint32
 	checkHost  string // the Host of an active check

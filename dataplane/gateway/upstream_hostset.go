@@ -24,6 +24,28 @@ type pool struct {
 	balancer balancer
 }
 
+// newPool returns a pool of members in which the addresses of each node share its weight. The members are among all, if that is not nil.
+func newPool(cfg *clusterConfig, members, all []member) pool {
+	addresses := map[int]float64{}
+	for _, m := range members {
+		addresses[m.node]++
+	}
+	var absent float64
+	for _, m := range all {
+		if _, known := addresses[m.node]; !known && m.node > 0 {
+			addresses[m.node] = 0
+			absent += m.weight
+		}
+	}
+	shares := slices.Clone(members)
+	for i, m := range shares {
+		if m.node > 0 {
+			shares[i].weight /= addresses[m.node]
+		}
+	}
+	return pool{shares, newBalancer(cfg, shares, absent)}
+}
+
 func (l *priorityLevel) usable() pool {
 	if l.panicking {
 		return l.all
@@ -50,7 +72,7 @@ func newHostSet(cfg *clusterConfig, endpoints []endpoint, hosts map[hostKey]*hos
 	total := 0
 	for p := range s.priorities {
 		all, healthy := membersAt(endpoints, hosts, uint32(p), cfg.check != nil)
-		s.priorities[p] = priorityLevel{all: pool{all, newBalancer(cfg, all)}, healthy: pool{healthy, newBalancer(cfg, healthy)}}
+		s.priorities[p] = priorityLevel{all: newPool(cfg, all, nil), healthy: newPool(cfg, healthy, all)}
 		if len(all) == 0 {
 			continue
 		}
@@ -77,7 +99,7 @@ func membersAt(endpoints []endpoint, hosts map[hostKey]*host, priority uint32, c
 			continue
 		}
 		h := hosts[e.hostKey]
-		m := member{host: h, weight: max(e.weight, 1)}
+		m := member{host: h, weight: float64(max(e.weight, 1)), node: e.node}
 		all = append(all, m)
 		if !e.unhealthy && h.healthy() && !(checks && h.pending()) {
 			healthy = append(healthy, m)

@@ -29,11 +29,12 @@ const (
 	defaultMaxRing = 8 << 20
 )
 
-func newRing(members []member, minSize, maxSize uint64) *ring {
-	total, least := 0.0, math.MaxFloat64
+// newRing returns a ring of members. Envoy sizes it as if it also had the weight absent.
+func newRing(members []member, absent float64, minSize, maxSize uint64) *ring {
+	total, least := absent, math.MaxFloat64
 	for _, m := range members {
-		total += float64(m.weight)
-		least = min(least, float64(m.weight))
+		total += m.weight
+		least = min(least, m.weight)
 	}
 	least /= total
 	scale := min(math.Ceil(least*float64(minSize))/least, float64(maxSize))
@@ -41,7 +42,7 @@ func newRing(members []member, minSize, maxSize uint64) *ring {
 	current, target := 0.0, 0.0
 	var key []byte
 	for _, m := range members {
-		target += scale * float64(m.weight) / total
+		target += scale * m.weight / total
 		for i := uint64(0); current < target; i++ {
 			key = append(append(key[:0], m.address...), '_')
 			key = strconv.AppendUint(key, i, 10)

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
+
+	"github.com/musterhq/muster/internal/deadpeer"
 )
 
 // upstreamTLS is a compiled UpstreamTlsContext.
@@ -62,6 +64,8 @@ type dialError struct {
 func (e *dialError) Error() string { return e.err.Error() }
 func (e *dialError) Unwrap() error { return e.err }
 
+var errHandshake = errors.New("tls")
+
 // handshake performs the TLS handshake with an upstream.
 func (u *upstreamTLS) handshake(ctx context.Context, conn net.Conn, t *table, serverName string, alpn []string) (net.Conn, error) {
 	certificates, err := u.common.certificatesIn(t)
@@ -92,7 +96,7 @@ func (u *upstreamTLS) handshake(ctx context.Context, conn net.Conn, t *table, se
 	}
 	tc := tls.Client(conn, cfg)
 	if err := tc.HandshakeContext(ctx); err != nil {
-		return nil, fmt.Errorf("tls: %w", err)
+		return nil, fmt.Errorf("%w: %w", errHandshake, err)
 	}
 	return tc, nil
 }
@@ -106,6 +110,7 @@ type dialer struct {
 	alpn     []string
 	watched  bool // each connection is an upstreamConn
 	traffic  bool // see dialTCP
+	http2    bool // the connection fails when its peer is dead; see deadPeerLimit
 }
 
 // dial connects, TLS handshake included, within the cluster's connect timeout.
@@ -129,6 +134,9 @@ func (d *dialer) connect(ctx context.Context, network, addr string) (net.Conn, e
 		addr = target.address
 	}
 	conn, err := d.gw.dialTCP(ctx, network, addr, d.traffic)
+	if err == nil && d.http2 {
+		deadpeer.Watch(conn, d.gw.deadPeerLimit)
+	}
 	if err != nil || d.tls == nil {
 		return conn, err
 	}

@@ -40,8 +40,7 @@ func fingerprintOf(m proto.Message) string {
 type transport struct {
 	cfg    *transportConfig
 	rt     *http.Transport
-	direct *direct         // for requests with a small body or none; nil for others than plaintext HTTP/1.1
-	checks *http.Transport // for active checks
+	direct *direct // for requests with a small body or none; nil for others than plaintext HTTP/1.1
 	refs   atomic.Int64
 	cancel context.CancelFunc
 }
@@ -49,8 +48,11 @@ type transport struct {
 const (
 	// maxIdlePerHost limits the idle HTTP/1.1 connections to an endpoint.
 	maxIdlePerHost = 512
-	// pingInterval is how long an HTTP/2 upstream may be silent before it has to answer a ping.
-	pingInterval = 30 * time.Second
+	// deadPeerLimit is how long the machine of an HTTP/2 upstream may acknowledge nothing. All requests share one connection, and their
+	// timeouts do not close it. Pings cannot tell, because gRPC servers end all calls of a client that pings while they are silent.
+	deadPeerLimit = 20 * time.Second
+	// frameTimeout is how long an HTTP/2 upstream may take no byte of a frame.
+	frameTimeout = time.Minute
 	// upstreamWindow is how much of a response an HTTP/2 upstream may send ahead of the client.
 	upstreamWindow = 512 << 10
 )
@@ -59,30 +61,30 @@ func (g *Gateway) newTransport(cfg *transportConfig) *transport {
 	ctx, cancel := context.WithCancel(g.ctx)
 	t := &transport{cfg: cfg, cancel: cancel}
 	t.refs.Store(1)
-	t.rt = g.newRoundTripper(ctx, cfg, true)
+	d := dialer{gw: g, lifetime: ctx, timeout: cfg.connectTimeout, tls: cfg.tls, traffic: true}
+	t.rt = newRoundTripper(d, cfg)
 	if !cfg.http2 && cfg.tls == nil && canPeek {
-		t.direct = newDirect(cfg, dialer{gw: g, lifetime: ctx, timeout: cfg.connectTimeout, traffic: true})
+		t.direct = newDirect(cfg, d)
 	}
-	t.checks = g.newRoundTripper(ctx, cfg, false)
 	return t
 }
 
-func (g *Gateway) newRoundTripper(ctx context.Context, cfg *transportConfig, traffic bool) *http.Transport {
+// newRoundTripper returns a transport with the protocol and the limits of cfg, and the TLS of d.
+func newRoundTripper(d dialer, cfg *transportConfig) *http.Transport {
 	var protocols http.Protocols
-	alpn := []string(nil)
 	switch {
-	case cfg.http2 && cfg.tls != nil:
+	case cfg.http2 && d.tls != nil:
 		protocols.SetHTTP2(true)
-		alpn = []string{"h2"}
+		d.alpn = []string{"h2"}
 	case cfg.http2:
 		protocols.SetUnencryptedHTTP2(true)
 	default:
 		protocols.SetHTTP1(true)
 	}
-	if cfg.tls != nil && len(cfg.tls.common.alpn) > 0 {
-		alpn = cfg.tls.common.alpn
+	if d.tls != nil && len(d.tls.common.alpn) > 0 {
+		d.alpn = d.tls.common.alpn
 	}
-	d := dialer{gw: g, lifetime: ctx, timeout: cfg.connectTimeout, tls: cfg.tls, alpn: alpn, watched: !cfg.http2, traffic: traffic}
+	d.watched, d.http2 = !cfg.http2, cfg.http2
 	return &http.Transport{
 		DialContext:         d.dial,
 		DialTLSContext:      d.dial,
@@ -95,8 +97,7 @@ func (g *Gateway) newRoundTripper(ctx context.Context, cfg *transportConfig, tra
 		WriteBufferSize:        16 << 10,
 		ReadBufferSize:         16 << 10,
 		HTTP2: &http.HTTP2Config{
-			SendPingTimeout: g.pingInterval, PingTimeout: g.pingInterval / 2, WriteByteTimeout: 2 * g.pingInterval,
-			MaxReceiveBufferPerStream: upstreamWindow, MaxReadFrameSize: 16 << 10,
+			WriteByteTimeout: frameTimeout, MaxReceiveBufferPerStream: upstreamWindow, MaxReadFrameSize: 16 << 10,
 		},
 	}
 }
@@ -124,7 +125,6 @@ func (t *transport) release() {
 		t.direct.close()
 	}
 	t.rt.CloseIdleConnections()
-	t.checks.CloseIdleConnections()
 }
 
 // closeIdleUpstreams frees the memory and descriptors of all idle connections to upstreams.

@@ -69,7 +69,7 @@ func Of(name string, tiers [][]*endpointv3.LbEndpoint) *endpointv3.ClusterLoadAs
 	}
 	if len(tiers) > 1 {
 		// Envoy spills to the next priority as soon as too few nodes are healthy; APISIX only when none is.
-		a.Policy = &endpointv3.ClusterLoadAssignment_Policy{OverprovisioningFactor: wrapperspb.UInt32(100000)}
+		a.Policy = FullShares()
 	}
 	return a
 }

@@ -17,7 +17,7 @@ import (
 const (
 	// maxDown bounds the nodes of one report.
 	maxDown = 64
-	// maxName bounds the name of a cluster or a node, in bytes.
+	// maxName bounds the name of a cluster or a node, and a probe's error, in bytes.
 	maxName = 512
 )
 
@@ -105,6 +105,9 @@ func SanitizeHealth(reported *musterv1.UpstreamHealth) *musterv1.UpstreamHealth 
 				Cluster: n.GetCluster(), Address: n.GetAddress(), Reason: n.GetReason(), Since: timestamppb.New(n.GetSince().AsTime()),
 				HealthyNodes: n.HealthyNodes,
 			})
+			if printable(n.GetProbeError()) {
+				kept.Down[len(kept.Down)-1].ProbeError = n.GetProbeError()
+			}
 		}
 	}
 	kept.Omitted = uint32(min(math.MaxUint32, uint64(reported.GetOmitted())+uint64(len(reported.GetDown())-len(kept.Down))))

@@ -94,6 +94,11 @@ func (w walk) message(m protoreflect.Message) (path string) {
 			return "." + one.path[0]
 		}
 	}
+	if upstream, ok := m.Interface().(*musterv1.Upstream); ok && w.values {
+		if path := newCombination(upstream); path != "" {
+			return path
+		}
+	}
 	if metadata, ok := m.Interface().(*musterv1.PluginMetadata); ok && w.values {
 		if rest, found := w.plugin(metadata.GetId()+"@plugin_metadata", metadata.GetMetadata()); found {
 			return ".metadata" + rest

@@ -15,8 +15,9 @@ import (
 
 // Limits of a GetUpstreamStatusResponse.
 const (
-	maxDownNodes = 1000
-	maxNamedIDs  = 20
+	maxDownNodes   = 1000
+	maxNamedIDs    = 20
+	maxProbeErrors = 3
 )
 
 // GetUpstreamStatus implements InspectService.
@@ -79,6 +80,9 @@ func upstreamStatus(planes []*musterv1.DataPlane) *musterv1.GetUpstreamStatusRes
 			n.DataPlaneIds = appendID(n.DataPlaneIds, dp)
 			if down.GetSince().AsTime().Before(n.GetSince().AsTime()) {
 				n.Since = down.GetSince()
+			}
+			if text := down.GetProbeError(); text != "" && len(n.ProbeErrors) < maxProbeErrors && !slices.Contains(n.ProbeErrors, text) {
+				n.ProbeErrors = append(n.ProbeErrors, text)
 			}
 			if at, found := slices.BinarySearch(n.Reasons, down.GetReason()); !found && down.GetReason().Descriptor().Values().ByNumber(down.GetReason().Number()) != nil {
 				n.Reasons = slices.Insert(n.Reasons, at, down.GetReason())

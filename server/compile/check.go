@@ -79,11 +79,6 @@ func (u *upstream) active(cluster *clusterv3.Cluster, a *musterv1.ActiveCheck) {
 }
 
 func (u *upstream) httpCheck(a *musterv1.ActiveCheck) *corev3.HealthCheck_HttpHealthCheck {
-	sch, _ := schemeOf(u.Upstream)
-	// http is the default, which API7's tools write out. It matters where another port is asked.
-	if sch.tls && a.GetType() == "http" && a.GetPort() != 0 || !sch.tls && a.GetType() == "https" {
-		u.problem(resource.CodeUnsupported, "checks.active.type", "Envoy probes a node with or without TLS according to the upstream's scheme", "remove it, or set the type that matches the scheme")
-	}
 	check := &corev3.HealthCheck_HttpHealthCheck{
 		Host:             u.probeHost(a),
 		Path:             a.GetHttpPath(),
@@ -94,7 +89,7 @@ func (u *upstream) httpCheck(a *musterv1.ActiveCheck) *corev3.HealthCheck_HttpHe
 	if check.Path == "" {
 		check.Path = "/"
 	}
-	if sch.http2 {
+	if resource.ProbeOf(u.Upstream).HTTP2 {
 		check.CodecClientType = typev3.CodecClientType_HTTP2
 	}
 	for i, h := range a.GetReqHeaders() {

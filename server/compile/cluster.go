@@ -141,6 +141,7 @@ func (u *upstream) compile() []Resource {
 	u.checks(cluster, options)
 	u.breaker(cluster, options)
 	secret := u.tls(cluster, options, sch)
+	u.probeSocket(cluster)
 	cluster.TypedExtensionProtocolOptions = map[string]*anypb.Any{httpOptions: packed(options)}
 
 	var out []Resource
@@ -157,6 +158,9 @@ func (u *upstream) compile() []Resource {
 		//lint:ignore SA1019 embedded gateways do not know the type of cluster that replaces it
 		cluster.RespectDnsTtl = true
 		cluster.LoadAssignment = nodes
+		if len(u.GetNodes()) > 1 {
+			assignment.ByNode(nodes)
+		}
 	}
 	out = append(out, Resource{Key: Key{wire.ClusterType, u.name}, Body: marshal(cluster)})
 	if secret != nil {

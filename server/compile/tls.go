@@ -44,93 +44,120 @@ func RootsFrom(cluster []byte, file string) ([]byte, error) {
 	if !bytes.Contains(cluster, []byte(SystemRoots)) {
 		return cluster, nil
 	}
-	c, tls := &clusterv3.Cluster{}, &tlsv3.UpstreamTlsContext{}
+	c := &clusterv3.Cluster{}
 	if err := proto.Unmarshal(cluster, c); err != nil {
 		return nil, fmt.Errorf("compile: cluster: %w", err)
 	}
-	if err := c.GetTransportSocket().GetTypedConfig().UnmarshalTo(tls); err != nil {
-		return nil, fmt.Errorf("compile: cluster: %w", err)
+	changed := replaceRoots(c.GetTransportSocket(), file)
+	for _, match := range c.GetTransportSocketMatches() {
+		changed = replaceRoots(match.GetTransportSocket(), file) || changed
+	}
+	if !changed {
+		return cluster, nil
+	}
+	return marshal(c), nil
+}
+
+// replaceRoots makes a socket that trusts SystemRoots trust another file, and reports whether it was such a socket.
+func replaceRoots(socket *corev3.TransportSocket, file string) bool {
+	tls := &tlsv3.UpstreamTlsContext{}
+	if socket.GetTypedConfig().UnmarshalTo(tls) != nil {
+		return false
 	}
 	roots := tls.GetCommonTlsContext().GetValidationContext().GetTrustedCa()
 	if roots.GetFilename() != SystemRoots {
-		return cluster, nil
+		return false
 	}
 	roots.Specifier = &corev3.DataSource_Filename{Filename: file}
-	c.TransportSocket.ConfigType = &corev3.TransportSocket_TypedConfig{TypedConfig: packed(tls)}
-	return marshal(c), nil
+	socket.ConfigType = &corev3.TransportSocket_TypedConfig{TypedConfig: packed(tls)}
+	return true
 }
 
 const tlsSocket = "envoy.transport_sockets.tls"
 
-// tls sets TLS towards the upstream. The secret, when there is one, is the
+// tls sets TLS for requests. The secret, when there is one, is the
 // client certificate that the upstream carries itself.
 func (u *upstream) tls(cluster *clusterv3.Cluster, options *httpv3.HttpProtocolOptions, sch scheme) *tlsv3.Secret {
 	t := u.GetTls()
-	if !sch.tls {
+	if !sch.tls && !resource.ProbeOf(u.Upstream).TLS {
 		if t.GetClientCert() != "" || t.GetClientCertId() != "" || t.GetVerify() || t.GetCa() != "" || len(t.GetSubjectAltNames()) > 0 {
 			u.problem(resource.CodeConflict, "tls", "the scheme does not use TLS", "set scheme to https or grpcs (tls for streams), or remove tls")
 		}
 		return nil
 	}
+	if sch.tls {
+		context := u.tlsContext(sch.http2)
+		u.serverName(context, options)
+		if resource.Verifies(t) {
+			u.verify(context, options)
+		}
+		cluster.TransportSocket = socketWith(context)
+	}
+	if t.GetClientCert() == "" || t.GetClientCertId() != "" {
+		return nil
+	}
+	return certificate(u.name+"/tls", t.GetClientCert(), t.GetClientKey())
+}
+
+// tlsContext returns the settings that requests and probes have in common.
+func (u *upstream) tlsContext(http2 bool) *tlsv3.UpstreamTlsContext {
 	// Envoy's default for clients is TLS 1.2 at most.
 	common := &tlsv3.CommonTlsContext{TlsParams: &tlsv3.TlsParameters{TlsMaximumProtocolVersion: tlsv3.TlsParameters_TLSv1_3}}
-	var secret *tlsv3.Secret
-	switch {
+	switch t := u.GetTls(); {
 	case t.GetClientCertId() != "":
 		common.TlsCertificateSdsSecretConfigs = sds(sslSecret(t.GetClientCertId()))
 	case t.GetClientCert() != "":
-		secret = certificate(u.name+"/tls", t.GetClientCert(), t.GetClientKey())
-		common.TlsCertificateSdsSecretConfigs = sds(secret.Name)
+		common.TlsCertificateSdsSecretConfigs = sds(u.name + "/tls")
 	}
-	if sch.http2 {
+	if http2 {
 		common.AlpnProtocols = []string{"h2"}
 	}
-	context := &tlsv3.UpstreamTlsContext{CommonTlsContext: common}
-	u.serverName(context, options, sch)
-	if resource.Verifies(t) {
-		u.verify(context, options)
-	}
-	cluster.TransportSocket = &corev3.TransportSocket{
-		Name:       tlsSocket,
-		ConfigType: &corev3.TransportSocket_TypedConfig{TypedConfig: packed(context)},
-	}
-	return secret
+	return &tlsv3.UpstreamTlsContext{CommonTlsContext: common}
+}
+
+func socketWith(context *tlsv3.UpstreamTlsContext) *corev3.TransportSocket {
+	return &corev3.TransportSocket{Name: tlsSocket, ConfigType: &corev3.TransportSocket_TypedConfig{TypedConfig: packed(context)}}
 }
 
 // serverName sets the SNI to the host that is sent upstream, as API7 does. Connections have no
 // Host: there it is upstream_host, or else the node's name.
-func (u *upstream) serverName(context *tlsv3.UpstreamTlsContext, options *httpv3.HttpProtocolOptions, sch scheme) {
-	if context.Sni = u.GetTls().GetSni(); context.Sni != "" {
-		return
-	}
-	if u.GetScheme() == "tls" {
+func (u *upstream) serverName(context *tlsv3.UpstreamTlsContext, options *httpv3.HttpProtocolOptions) {
+	switch names := u.nodeNames(); {
+	case u.GetTls().GetSni() != "":
+		context.Sni = u.GetTls().GetSni()
+	case u.GetScheme() == "tls":
 		context.Sni = u.rewrittenHost()
 		context.AutoHostSni = context.Sni == ""
-		return
-	}
-	if u.GetPassHost() != "node" {
+	case u.sendsHost():
 		// Envoy takes the Host after rewriting, without the port; an IP is not sent.
 		options.UpstreamHttpProtocolOptions = &corev3.UpstreamHttpProtocolOptions{AutoSni: true}
-		return
-	}
-	hosts, standard := map[string]bool{}, true
-	var name string
-	for _, n := range u.GetNodes() {
-		if _, ok := ipOf(n); ok {
-			continue
-		}
-		hosts[n.GetHost()], name = true, n.GetHost()
-		standard = standard && nodePort(n, sch) == sch.port()
-	}
-	switch {
-	case len(hosts) == 0:
-	case len(hosts) == 1:
-		context.Sni = name
-	case standard:
+	case len(names) == 1:
+		context.Sni = names[0]
+	case len(names) > 1:
 		context.AutoHostSni = true
-	default:
-		u.problem(resource.CodeUnsupported, "pass_host", "with TLS, several hosts and a non-default port, Envoy would send the port in the SNI", "use pass_host rewrite, or the port 443, or one upstream for each host")
 	}
+}
+
+// sendsHost reports whether a request's Host is its SNI, if it has TLS.
+func (u *upstream) sendsHost() bool {
+	return u.GetTls().GetSni() == "" && u.GetScheme() != "tls" && u.GetPassHost() != "node"
+}
+
+// nodeNames returns the DNS names among the nodes, sorted.
+func (u *upstream) nodeNames() (names []string) {
+	for _, n := range u.GetNodes() {
+		if isName(n.GetHost()) {
+			names = append(names, n.GetHost())
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// isName reports whether a host is a DNS name.
+func isName(host string) bool {
+	_, notIP := netip.ParseAddr(unbracketed(host))
+	return host != "" && notIP != nil
 }
 
 // rewrittenHost is upstream_host without its port, empty unless pass_host is rewrite.
@@ -145,42 +172,53 @@ func (u *upstream) rewrittenHost() string {
 	return host
 }
 
-// verify makes the data plane verify the nodes' certificates.
+// verify makes the data plane verify the nodes' certificates for requests.
 func (u *upstream) verify(context *tlsv3.UpstreamTlsContext, options *httpv3.HttpProtocolOptions) {
+	switch {
+	case len(u.GetTls().GetSubjectAltNames()) > 0 || u.GetTls().GetSni() != "":
+	case u.sendsHost() && !resource.HasServerName(u.Upstream):
+		options.UpstreamHttpProtocolOptions.AutoSanValidation = true
+	case followsRegistry(u.Upstream) && u.GetPassHost() != "rewrite":
+		u.problem(resource.CodeRequired, "tls.verify", "needs the name in the nodes' certificates, because a registry lists only addresses", "set tls.sni or tls.subject_alt_names")
+	case u.sendsHost(): // the SNI of requests whose Host is an IP address
+		context.Sni = u.rewrittenHost()
+		context.AutoHostSni = context.GetSni() == ""
+	}
+	u.trust(context, u.acceptedNames())
+}
+
+// trust demands a certificate from the upstream's authorities, for one of the names if there are any.
+func (u *upstream) trust(context *tlsv3.UpstreamTlsContext, names []string) {
 	v := &tlsv3.CertificateValidationContext{TrustedCa: &corev3.DataSource{Specifier: &corev3.DataSource_Filename{Filename: SystemRoots}}}
 	if ca := u.GetTls().GetCa(); ca != "" {
 		v.TrustedCa = inline(ca)
 	}
-	context.CommonTlsContext.ValidationContextType = &tlsv3.CommonTlsContext_ValidationContext{ValidationContext: v}
-	sendsHost := options.GetUpstreamHttpProtocolOptions().GetAutoSni()
-	names := u.GetTls().GetSubjectAltNames()
-	switch {
-	case len(names) > 0:
-	case u.GetTls().GetSni() != "":
-		names = []string{u.GetTls().GetSni()}
-	case sendsHost && !resource.HasServerName(u.Upstream):
-		options.UpstreamHttpProtocolOptions.AutoSanValidation = true
-	case followsRegistry(u.Upstream) && u.GetPassHost() != "rewrite":
-		u.problem(resource.CodeRequired, "tls.verify", "needs the name in the nodes' certificates, because a registry lists only addresses", "set tls.sni or tls.subject_alt_names")
-	default:
-		names = u.writtenNames(sendsHost)
-		if sendsHost { // the SNI of probes, and of requests whose Host is an IP address
-			context.Sni = u.rewrittenHost()
-			context.AutoHostSni = context.GetSni() == ""
-		}
-	}
 	for _, name := range names {
 		v.MatchTypedSubjectAltNames = append(v.MatchTypedSubjectAltNames, nameMatcher(name))
 	}
+	context.CommonTlsContext.ValidationContextType = &tlsv3.CommonTlsContext_ValidationContext{ValidationContext: v}
+}
+
+// acceptedNames returns the names that a node's certificate may have. There are none if each request's Host decides.
+func (u *upstream) acceptedNames() []string {
+	switch t := u.GetTls(); {
+	case len(t.GetSubjectAltNames()) > 0:
+		return t.GetSubjectAltNames()
+	case t.GetSni() != "":
+		return []string{t.GetSni()}
+	case u.sendsHost() && !resource.HasServerName(u.Upstream):
+		return nil
+	}
+	return u.writtenNames()
 }
 
 // writtenNames lists the names that the configuration has for the nodes. Envoy cannot accept either these or a request's Host,
 // so the Host counts as far as the configuration lists it. Then no client can choose the name.
-func (u *upstream) writtenNames(sendsHost bool) []string {
+func (u *upstream) writtenNames() []string {
 	var names []string
 	if host := u.rewrittenHost(); host != "" {
 		names = append(names, host)
-	} else if sendsHost {
+	} else if u.sendsHost() {
 		names = append(names, u.hosts...)
 	}
 	for _, n := range u.GetNodes() {

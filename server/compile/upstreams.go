@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
+	nodereport "github.com/musterhq/muster/internal/node"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -53,12 +54,17 @@ func hasField(body []byte, numbers ...protowire.Number) bool {
 	return false
 }
 
-// DescribeNode sets the source of a node's cluster, and masks the address if it may come from a secret. v must be
+// DescribeNode sets the source of a node's cluster, and masks the address and the server name if they may come from a secret. v must be
 // the view that c was compiled from. current says whether a data plane that reports the node has the clusters of c.
 func (c *Compiled) DescribeNode(v state.View, n *musterv1.DownNodeStatus, current bool) {
 	cluster := c.effective(Key{wire.ClusterType, n.GetCluster()})
 	if cluster != nil {
 		n.Source, n.SourceName = sourceOf(v, cluster)
+	}
+	if !withoutSecrets(v, cluster) {
+		for i, text := range n.GetProbeErrors() {
+			n.ProbeErrors[i] = nodereport.WithoutServerName(text)
+		}
 	}
 	// Only a plugin's cluster can have a secret address.
 	ofObjects := []string{serviceCluster(""), upstreamCluster(""), routeCluster(""), streamCluster("")}

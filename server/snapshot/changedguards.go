@@ -45,8 +45,8 @@ func (v Version) body() []byte {
 	if v.Resource == nil {
 		return nil
 	}
-	if v.Resource.unindexed != nil {
-		return v.Resource.unindexed
+	if v.Resource.compiled != nil {
+		return v.Resource.compiled
 	}
 	return v.Resource.Body
 }

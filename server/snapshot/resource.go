@@ -33,16 +33,16 @@ type Resource struct {
 	head         []byte // goes before Encoded
 	versionGiven bool   // the version came from upstream
 	follows      bool   // it has the revision of another resource, and may not have changed then
-	unindexed    []byte // the compiled body, if it is a result of withIndexedRoutes
+	compiled     []byte // the compiled body, if it is a result of convertedBy
 	anyLen       int    // the Any is the last anyLen bytes of head and Encoded
 	view         compile.View
 	content      string // the content part of wire.Version
 	fingerprint  fingerprint
 	digest       wire.Digest
 	// unbumped is the resource before its version was bumped; see edit.bump.
-	unbumped *Resource
-	sourced  atomic.Pointer[sourcedBody] // a cache
-	indexed  atomic.Pointer[Resource]    // a cache
+	unbumped  *Resource
+	sourced   atomic.Pointer[sourcedBody] // a cache
+	converted atomic.Pointer[Resource]    // a cache
 }
 
 // Any returns the encoded google.protobuf.Any of the resource.

@@ -46,7 +46,7 @@ type Set struct {
 type template func(name string, epoch uint64) (*Resource, bool)
 
 // lineage is the identity of a chain of snapshots that follow from each other.
-type lineage struct{ hosts indexedHosts }
+type lineage struct{ hosts, clusters convertedSet }
 
 // change is the last change of a name; resource is nil for a tombstone.
 type change struct {

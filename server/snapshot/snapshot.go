@@ -333,7 +333,11 @@ func (s *Snapshot) Set(typeURL string, view View) *Set {
 	case typeURL == wire.VirtualHostType && view.Envoy && view.Client == compile.ViewDelta:
 		return set.withIndexedRoutes()
 	case typeURL == wire.ClusterType && view.Roots != "":
-		return set.withRoots(view.Roots)
+		roots := view.Roots
+		view.Roots = ""
+		return s.Set(typeURL, view).withRoots(roots)
+	case typeURL == wire.ClusterType && view.Envoy:
+		return set.withEnvoysNodes()
 	case typeURL == wire.ListenerType && view.Envoy:
 		view.Envoy = false
 		return s.Set(typeURL, view).withHTTPS(httpsVariant{view.InternalTLS})

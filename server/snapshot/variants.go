@@ -22,7 +22,7 @@ const maxVariants = 64
 // elsewhere, have other files, or do not use ADS.
 type variants struct {
 	mu   sync.Mutex
-	sets map[any]*Set // by compile.ListenOptions, compile.Sources, agentVariant, envoyVariant, httpsVariant, indexedVariant, limitsVariant, markedVariant, trafficVariant and file of roots
+	sets map[any]*Set // by compile.ListenOptions, compile.Sources, agentVariant, convertedVariant, envoyVariant, httpsVariant, limitsVariant, markedVariant, trafficVariant and file of roots
 	// newest is the result of Set.Newest; nil before the first call.
 	newest []*Resource
 	// crossings are results of Set.crossing.

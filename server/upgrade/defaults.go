@@ -33,6 +33,7 @@ var changedDefaults = []func(*musterv1.Resource) []omission{
 	uncheckedTokens,
 	forwardedCredentials,
 	unverifiedUpstreams,
+	changedProbes,
 	unverifiedServices,
 	unverifiedHandshakes,
 	quotasByAddress,

@@ -33,8 +33,9 @@ func upstreamStatusCommand(a *cmdline.App) *cobra.Command {
 		Short: "Show which upstream nodes are down, and for which data planes",
 		Long: `Show the upstream nodes that fail active or passive health checks, and the upstreams that have
 no address, with the data planes that report each. Embedded gateways and agents that run their
-Envoy report this. Other data planes are counted as unknown. A node without an active check
-is listed while its recent connections all fail.`,
+Envoy report this. Other data planes are counted as unknown. A node with an active check has
+the error of its last failed probe. A node without one is listed while its recent connections
+all fail.`,
 		Example: `  muster upstream status -g edge
   muster upstream status -A
   muster upstream status -o json | jq '.down[].address'`,
@@ -95,6 +96,16 @@ func (c *client) showAllUpstreams(ctx context.Context) error {
 	})
 }
 
+// whyDown returns the reasons of a node, with the errors of its probes.
+func whyDown(n *musterv1.DownNodeStatus) string {
+	return strings.Join(each(n.GetReasons(), func(reason musterv1.DownReason) string {
+		if reason == musterv1.DownReason_DOWN_REASON_ACTIVE_CHECK && len(n.GetProbeErrors()) > 0 {
+			return downReason(reason) + ": " + strings.Join(n.GetProbeErrors(), "; ")
+		}
+		return downReason(reason)
+	}), ", ")
+}
+
 func upstreamStatusTable(env cmdline.Env, t *cmdline.Table, resp *musterv1.GetUpstreamStatusResponse, names display.Namer) {
 	names = display.Keys(resp.GetDown(), (*musterv1.DownNodeStatus).GetSource).Or(display.Keys(resp.GetUnhealthy(), (*musterv1.UnhealthyUpstream).GetSource)).Or(names)
 	connected := resp.GetReporting() + resp.GetUnknown()
@@ -102,7 +113,7 @@ func upstreamStatusTable(env cmdline.Env, t *cmdline.Table, resp *musterv1.GetUp
 	case len(resp.GetDown()) > 0:
 		t.Header("UPSTREAM", "NODE", "REASON", "SINCE", "DOWN FOR", "DATA PLANES")
 		for _, n := range resp.GetDown() {
-			t.Row(names.In(n.GetCluster()), cmdline.OrDash(n.GetAddress()), strings.Join(each(n.GetReasons(), downReason), ", "),
+			t.Row(names.In(n.GetCluster()), cmdline.OrDash(n.GetAddress()), whyDown(n),
 				env.Ago(n.GetSince()), fmt.Sprintf("%d/%d", n.GetDataPlanes(), connected), someOf(n.GetDataPlaneIds(), n.GetDataPlanes()))
 		}
 		if more := int(resp.GetDownTotal()) - len(resp.GetDown()); more > 0 {

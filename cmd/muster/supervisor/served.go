@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"strconv"
 	"strings"
+	"time"
 
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 	endpointv3 "github.com/envoyproxy/go-control-plane/envoy/config/endpoint/v3"
@@ -60,6 +61,9 @@ type fallible struct {
 type fallibleCluster struct {
 	// checked is set if it has an active check.
 	checked bool
+	timeout time.Duration // of that check
+	// failed has the nodes that failed the check in Envoy's latest list, by address.
+	failed map[string]failedProbe
 	// addresses has NAME:port of the nodes with a DNS name, by the hostname under which Envoy lists the name's addresses.
 	addresses map[string][]string
 	// settled is false at first, because Envoy may still have the cluster's previous version.
@@ -95,6 +99,9 @@ func (f *fallible) update(snap *snapshot.Snapshot) {
 
 func newFallibleCluster(c *clusterv3.Cluster) *fallibleCluster {
 	nodes := &fallibleCluster{checked: len(c.GetHealthChecks()) > 0}
+	if nodes.checked {
+		nodes.timeout, nodes.failed = c.GetHealthChecks()[0].GetTimeout().AsDuration(), map[string]failedProbe{}
+	}
 	if c.GetType() != clusterv3.Cluster_STRICT_DNS {
 		return nodes
 	}

@@ -50,14 +50,17 @@ func (s *Supervisor) watchUpstreams(ctx context.Context) (stop func()) {
 			case <-timer.C:
 			}
 			began := time.Now()
-			if down, err := s.poll(ctx, &calls); err != nil {
-				s.health.Store(nil)
-			} else {
-				last = node.NextHealth(last, down, began)
-				s.health.Store(last)
-			}
+			down, err := s.poll(ctx, &calls)
 			before := took
 			took = time.Since(began)
+			if err != nil {
+				s.health.Store(nil)
+			} else {
+				next := node.NextHealth(last, down, began)
+				s.explainProbes(ctx, next, last)
+				last = next
+				s.health.Store(last)
+			}
 			timer.Reset(min(max(minClustersPause, clustersPauseFactor*min(before, took)), maxClustersPause))
 		}
 	})
@@ -160,11 +163,18 @@ type listedCluster struct {
 	unresolved map[string][]string // as in fallibleCluster
 	// unchecked has the counters by address. It is nil if the cluster has an active check, or is reported as a dependency.
 	unchecked map[string]attempts
-	counters  attempts // of the node whose lines are being read
+	failed    map[string]failedProbe // that of fallibleCluster, which may be nil
+	// counters and hostname are of the node whose lines are being read.
+	counters attempts
+	hostname string
 }
 
 func newListedCluster(name string, known *fallibleCluster) listedCluster {
 	c := listedCluster{name: name}
+	if known != nil {
+		c.failed = known.failed
+		clear(c.failed)
+	}
 	if known != nil && known.settled {
 		c.unresolved = maps.Clone(known.addresses)
 	}
@@ -176,7 +186,8 @@ func newListedCluster(name string, known *fallibleCluster) listedCluster {
 
 func (c *listedCluster) add(line []byte) {
 	if _, name, found := bytes.Cut(line, []byte("::hostname::")); found {
-		delete(c.unresolved, string(name))
+		c.hostname = string(name)
+		delete(c.unresolved, c.hostname)
 	}
 	host, flags, found := bytes.Cut(line, []byte("::health_flags::"))
 	if !found {
@@ -189,6 +200,8 @@ func (c *listedCluster) add(line []byte) {
 		c.down = append(c.down, &musterv1.DownNode{Cluster: c.name, Address: address, Reason: node.Active})
 		if bytes.Contains(flags, []byte("/pending_active_hc")) {
 			c.healthy++
+		} else if c.failed != nil {
+			c.failed[address] = failedProbe{hostname: c.hostname, timedOut: bytes.Contains(flags, []byte("/active_hc_timeout"))}
 		}
 	case bytes.Contains(flags, []byte("/failed_outlier_check")):
 		c.down = append(c.down, &musterv1.DownNode{Cluster: c.name, Address: address, Reason: node.Passive})

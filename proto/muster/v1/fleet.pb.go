@@ -654,6 +654,8 @@ type DownNode struct {
 	// How many nodes of the cluster are up, or await their first probe; with CONNECTIONS_FAIL, how many have had a
 	// recent connection.
 	HealthyNodes *uint32 `protobuf:"varint,5,opt,name=healthy_nodes,json=healthyNodes,proto3,oneof" json:"healthy_nodes,omitempty"`
+	// With ACTIVE_CHECK: why the last probe failed, such as `status 503`. Empty if that is not known.
+	ProbeError string `protobuf:"bytes,6,opt,name=probe_error,json=probeError,proto3" json:"probe_error,omitempty"`
 	// Set by the server in responses if `cluster` has derived ids: the same with display names in their place.
 	ClusterDisplayName string `protobuf:"bytes,50,opt,name=cluster_display_name,json=clusterDisplayName,proto3" json:"cluster_display_name,omitempty"`
 	unknownFields      protoimpl.UnknownFields
@@ -723,6 +725,13 @@ func (x *DownNode) GetHealthyNodes() uint32 {
 		return *x.HealthyNodes
 	}
 	return 0
+}
+
+func (x *DownNode) GetProbeError() string {
+	if x != nil {
+		return x.ProbeError
+	}
+	return ""
 }
 
 func (x *DownNode) GetClusterDisplayName() string {
@@ -3022,13 +3031,15 @@ const file_muster_v1_fleet_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b\x15\x10\x16R\vgroup_level\"S\n" +
 	"\x0eUpstreamHealth\x12'\n" +
 	"\x04down\x18\x01 \x03(\v2\x13.muster.v1.DownNodeR\x04down\x12\x18\n" +
-	"\aomitted\x18\x02 \x01(\rR\aomitted\"\x8d\x02\n" +
+	"\aomitted\x18\x02 \x01(\rR\aomitted\"\xae\x02\n" +
 	"\bDownNode\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12-\n" +
 	"\x06reason\x18\x03 \x01(\x0e2\x15.muster.v1.DownReasonR\x06reason\x120\n" +
 	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12(\n" +
-	"\rhealthy_nodes\x18\x05 \x01(\rH\x00R\fhealthyNodes\x88\x01\x01\x120\n" +
+	"\rhealthy_nodes\x18\x05 \x01(\rH\x00R\fhealthyNodes\x88\x01\x01\x12\x1f\n" +
+	"\vprobe_error\x18\x06 \x01(\tR\n" +
+	"probeError\x120\n" +
 	"\x14cluster_display_name\x182 \x01(\tR\x12clusterDisplayNameB\x10\n" +
 	"\x0e_healthy_nodes\"\xc4\x01\n" +
 	"\x11FailingDependency\x12\x12\n" +

@@ -1315,7 +1315,9 @@ type DownNodeStatus struct {
 	// The number of data planes that report it.
 	DataPlanes uint32 `protobuf:"varint,7,opt,name=data_planes,json=dataPlanes,proto3" json:"data_planes,omitempty"`
 	// The first 20 of them by id.
-	DataPlaneIds  []string `protobuf:"bytes,8,rep,name=data_plane_ids,json=dataPlaneIds,proto3" json:"data_plane_ids,omitempty"`
+	DataPlaneIds []string `protobuf:"bytes,8,rep,name=data_plane_ids,json=dataPlaneIds,proto3" json:"data_plane_ids,omitempty"`
+	// Why the last probes failed, such as `status 503`. Data planes can differ; 3 at most.
+	ProbeErrors   []string `protobuf:"bytes,9,rep,name=probe_errors,json=probeErrors,proto3" json:"probe_errors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1402,6 +1404,13 @@ func (x *DownNodeStatus) GetDataPlanes() uint32 {
 func (x *DownNodeStatus) GetDataPlaneIds() []string {
 	if x != nil {
 		return x.DataPlaneIds
+	}
+	return nil
+}
+
+func (x *DownNodeStatus) GetProbeErrors() []string {
+	if x != nil {
+		return x.ProbeErrors
 	}
 	return nil
 }
@@ -1689,7 +1698,7 @@ const file_muster_v1_inspect_proto_rawDesc = "" +
 	"\x05title\x18\x03 \x01(\tR\x05title\x12)\n" +
 	"\x06health\x18\x04 \x01(\x0e2\x11.muster.v1.HealthR\x06health\x120\n" +
 	"\x14affected_data_planes\x18\x05 \x01(\rR\x12affectedDataPlanes\x120\n" +
-	"\x05since\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xbf\x02\n" +
+	"\x05since\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xe2\x02\n" +
 	"\x0eDownNodeStatus\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12.\n" +
 	"\x06source\x18\x02 \x01(\v2\x16.muster.v1.ResourceKeyR\x06source\x12\x1f\n" +
@@ -1700,7 +1709,8 @@ const file_muster_v1_inspect_proto_rawDesc = "" +
 	"\x05since\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x1f\n" +
 	"\vdata_planes\x18\a \x01(\rR\n" +
 	"dataPlanes\x12$\n" +
-	"\x0edata_plane_ids\x18\b \x03(\tR\fdataPlaneIds\"W\n" +
+	"\x0edata_plane_ids\x18\b \x03(\tR\fdataPlaneIds\x12!\n" +
+	"\fprobe_errors\x18\t \x03(\tR\vprobeErrors\"W\n" +
 	"\x15DescribeObjectRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12(\n" +
 	"\x03key\x18\x02 \x01(\v2\x16.muster.v1.ResourceKeyR\x03key\"\x98\x03\n" +

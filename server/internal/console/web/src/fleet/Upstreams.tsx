@@ -64,6 +64,7 @@ export function Upstreams({ group }: { group: string }) {
                       cell: (node) => (
                         <Status tone="bad">
                           {node.reasons?.map((r) => enumWord(r, "DOWN_REASON_").replace("-", " ")).join(", ")}
+                          {node.probe_errors?.length ? `: ${node.probe_errors.join("; ")}` : ""}
                         </Status>
                       ),
                     },
