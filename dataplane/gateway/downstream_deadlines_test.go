@@ -214,7 +214,7 @@ func TestForward_FrozenHTTP2UpstreamTimesOut(t *testing.T) {
 	defer dead.Close()
 	l := newLab(t)
 	l.apply(res("c", clusterOf("c", options(`{"explicitHttpConfig":{"http2ProtocolOptions":{}}}`))), assignmentOf("c", dead.Addr().String()),
-		catchAll(to("/", "c", `"idleTimeout":"0.1s"`)))
+		catchAll(to("/", "c", `,"idleTimeout":"0.1s"`)))
 	if got := l.dial().ask(usual("/")); got != http.StatusGatewayTimeout {
 		t.Errorf("got %d", got)
 	}
