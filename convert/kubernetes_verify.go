@@ -28,14 +28,15 @@ func isPodURL(address string) bool {
 	return err == nil && isTLS(u.Scheme) && u.Hostname() != "" && InCluster(u.Hostname())
 }
 
-// SettleVerification sets tls.verify of an upstream with TLS, unless its source has chosen. toPods says that all nodes are pods.
+// SettleVerification sets tls.verify of an upstream whose requests or probes use TLS, unless its source has chosen. toPods says that all nodes are pods.
 // u may be nil.
 func SettleVerification(u *musterv1.Upstream, toPods bool) {
-	if !resource.UsesTLS(u) || (u.GetTls() != nil && u.GetTls().Verify != nil) {
+	hasTLS := resource.UsesTLS(u) || resource.ProbeOf(u).TLS
+	if !hasTLS || (u.GetTls() != nil && u.GetTls().Verify != nil) {
 		return
 	}
 	probes := u.GetChecks().GetActive()
-	optedOut := probes != nil && probes.HttpsVerifyCertificate != nil && !probes.GetHttpsVerifyCertificate()
+	optedOut := probes != nil && probes.HttpsVerifyCertificate != nil && !probes.GetHttpsVerifyCertificate() && !resource.ProbesOtherPort(u)
 	u.Tls = cmp.Or(u.GetTls(), &musterv1.UpstreamTls{})
 	u.Tls.Verify = new(!toPods && !optedOut)
 }

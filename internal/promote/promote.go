@@ -255,18 +255,18 @@ func (l *localizer) upstream(path string, u, given, target *musterv1.Upstream) {
 	u.Tls, u.UpstreamHost = cmp.Or(given.GetTls(), target.GetTls()), cmp.Or(given.GetUpstreamHost(), target.GetUpstreamHost())
 	scheme := u.GetScheme()
 	u.Scheme, u.PassHost = cmp.Or(given.GetScheme(), target.GetScheme()), cmp.Or(given.GetPassHost(), target.GetPassHost())
-	if !resource.UsesTLS(u) { // the target's settings for TLS go with its scheme
-		u.Tls = given.GetTls()
-	}
 	if check := u.GetChecks().GetActive(); check != nil {
-		g, t := given.GetChecks().GetActive(), target.GetChecks().GetActive()
+		g, t, port := given.GetChecks().GetActive(), target.GetChecks().GetActive(), check.GetPort()
 		check.Host, check.Port = cmp.Or(g.GetHost(), t.GetHost()), cmp.Or(g.GetPort(), t.GetPort())
-		// Whether a probe uses TLS must fit the scheme, which an empty type follows.
-		if u.GetScheme() != scheme && check.GetType() != "tcp" {
+		// Whether a probe uses TLS must fit the scheme and the port.
+		if (u.GetScheme() != scheme || check.GetPort() != port) && check.GetType() != "tcp" {
 			check.Type = cmp.Or(g.GetType(), t.GetType())
 			if check.GetType() == "tcp" {
 				check.Type = ""
 			}
 		}
+	}
+	if !resource.UsesTLS(u) && !resource.ProbeOf(u).TLS { // the target's settings for TLS go with its scheme
+		u.Tls = given.GetTls()
 	}
 }
