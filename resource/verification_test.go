@@ -49,6 +49,23 @@ func TestUpstream_SaysWhatItsNodesMustProve(t *testing.T) {
 	}
 }
 
+func TestUpstream_SaysWhatItsProbesMustProve(t *testing.T) {
+	for fields, want := range map[string]string{
+		`checks: {active: {type: https}}`:                                  "checks.active.host: the nodes are IP addresses",
+		`checks: {active: {type: https, host: a.internal}}`:                "",
+		`checks: {active: {type: https, https_verify_certificate: false}}`: "",
+		`checks: {active: {type: https}}, tls: {sni: a.internal}`:          "",
+
+		`scheme: https, tls: {sni: a}, checks: {active: {type: https, port: 81, https_verify_certificate: false}}`:  "",
+		`scheme: https, tls: {sni: a}, checks: {active: {type: https, port: 443, https_verify_certificate: false}}`: "on the port of requests",
+	} {
+		got, _ := refusalsOf(resource.Validator{}, `upstreams: [{id: a, nodes: {"10.0.0.1:443": 1}, `+fields+"}]")
+		if (got == "") != (want == "") || !strings.Contains(got, want) {
+			t.Errorf("%s: refused with %q, want %q", fields, got, want)
+		}
+	}
+}
+
 func TestPEM_NoBlockIsSkipped(t *testing.T) {
 	first, second := testcert.New(t, time.Hour, "first").Cert, testcert.New(t, time.Hour, "second").Cert
 	upstream := func(tls string) string { return "upstreams: [{id: a, scheme: https, nodes: [], tls: {" + tls + "}}]" }

@@ -52,6 +52,9 @@ func TestApply_UnsupportedFieldsAreRefusedByName(t *testing.T) {
 		`max_connections of 5 is not supported`: edited("c", func(c *clusterv3.Cluster) {
 			settings(`{"circuitBreakers":{"thresholds":[{"maxConnections":5}]}}`)(c, nil)
 		}),
+		`transport_socket_matches: only one is supported`: edited("c", func(c *clusterv3.Cluster) { // it would apply to requests
+			c.TransportSocketMatches = []*clusterv3.Cluster_TransportSocketMatch{{Name: "all", TransportSocket: &corev3.TransportSocket{Name: "s"}}}
+		}),
 		`enforcing_success_rate is supported as 0 only`: edited("c", func(c *clusterv3.Cluster) { settings(`{"outlierDetection":{}}`)(c, nil) }),
 		`address "a.test" is not an IP address`: res("e", &endpointv3.ClusterLoadAssignment{Endpoints: []*endpointv3.LocalityLbEndpoints{{
 			LbEndpoints: []*endpointv3.LbEndpoint{named4("a.test", 80)}}}}),

@@ -133,7 +133,7 @@ func TestBalancer_LeastRequestAvoidsBusyHosts(t *testing.T) {
 	hosts[0].requests.Store(50)
 	c := &clusterConfig{policy: clusterv3.Cluster_LEAST_REQUEST, choices: 2, bias: 1}
 	for name, weights := range map[string][2]uint32{"equal weights": {1, 1}, "the busy one twice as heavy": {2, 1}} {
-		b := newBalancer(c, []member{{hosts[0], weights[0]}, {hosts[1], weights[1]}})
+		b := newBalancer(c, []member{{host: hosts[0], weight: float64(weights[0])}, {host: hosts[1], weight: float64(weights[1])}}, 0)
 		const picks = 100_000 // 75% are expected, and a small sample can miss 70% by chance
 		idle := 0
 		for range picks {
@@ -149,7 +149,7 @@ func TestBalancer_LeastRequestAvoidsBusyHosts(t *testing.T) {
 
 func TestBalancer_LeastRequestByWeight(t *testing.T) {
 	hosts := []*host{{hostKey: hostKey{address: "a"}}, {hostKey: hostKey{address: "b"}}}
-	b := newBalancer(&clusterConfig{policy: clusterv3.Cluster_LEAST_REQUEST, choices: 2, bias: 1}, []member{{hosts[0], 3}, {hosts[1], 1}})
+	b := newBalancer(&clusterConfig{policy: clusterv3.Cluster_LEAST_REQUEST, choices: 2, bias: 1}, []member{{host: hosts[0], weight: 3}, {host: hosts[1], weight: 1}}, 0)
 	n := 0
 	for range 400 {
 		if b.pick(0, 0) == hosts[0] {
@@ -164,9 +164,9 @@ func TestBalancer_LeastRequestByWeight(t *testing.T) {
 func TestRing_MovesFewKeys(t *testing.T) {
 	var members []member
 	for i := range 10 {
-		members = append(members, member{&host{hostKey: hostKey{address: fmt.Sprintf("10.0.0.%d:80", i)}}, 1})
+		members = append(members, member{host: &host{hostKey: hostKey{address: fmt.Sprintf("10.0.0.%d:80", i)}}, weight: 1})
 	}
-	all, fewer := newRing(members, 1024, defaultMaxRing), newRing(members[:9], 1024, defaultMaxRing)
+	all, fewer := newRing(members, 0, 1024, defaultMaxRing), newRing(members[:9], 0, 1024, defaultMaxRing)
 	moved, shares := 0, map[*host]int{}
 	for i := range 10_000 {
 		hash, _ := hashValues([]string{fmt.Sprint("key-", i)}, nil)
@@ -187,7 +187,7 @@ func TestRing_MovesFewKeys(t *testing.T) {
 			t.Errorf("%s has %d of 10000 keys", h.address, n)
 		}
 	}
-	heavy := newRing([]member{{members[0].host, 9}, {members[1].host, 1}}, 1024, defaultMaxRing)
+	heavy := newRing([]member{{host: members[0].host, weight: 9}, {host: members[1].host, weight: 1}}, 0, 1024, defaultMaxRing)
 	n := 0
 	for i := range 1000 {
 		if hash, _ := hashValues([]string{fmt.Sprint(i)}, nil); heavy.pick(hash, 0) == members[0].host {

@@ -37,6 +37,7 @@ func TestPromote_ReplacesTheSourcesAddresses(t *testing.T) {
 		"another host":         {redirect("https://stage.test/"), "desc: none", redirect("https://stage.test/")},
 		"a condition":          {"vars: [[http_host, '~=', shop.stage.test]]", "vars: [[http_host, ==, shop.test]]", "vars: [[http_host, '~=', shop.test]]"},
 		"a new condition":      {"vars: [[http_host, ==, shop.stage.test]]", "desc: none", ""},
+		"the port of probes":   {checked("https", "https, port: 9443"), checked("https", "http, port: 9000"), checked("https", "http, port: 9000")},
 		"the scheme of probes": {checked("https", "https"), checked("http", "http"), checked("http", "http")},
 	} {
 		puts, problems := promoteOne(key, group(staging, c.source), group(production, c.target), nil)

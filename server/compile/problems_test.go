@@ -36,8 +36,6 @@ func TestFull_Problems(t *testing.T) {
 		{"hash of an unknown variable", upstream(`type: chash, hash_on: vars, key: server_addr`), "service/s", "upstream.key", "cannot hash"},
 		{"named upstream", `services: [{id: s, name: s, upstreams: [{name: u, tls: {verify: true}, nodes: []}]}]`, "service/s", "upstreams[0].tls", "does not use TLS"},
 		{"tls without TLS", upstream(`tls: {verify: true}`), "service/s", "upstream.tls", "does not use TLS"},
-		{"SNI with port", upstream(`scheme: https, pass_host: node, nodes: {"a.com:8443": 1, "b.com:8443": 1}`), "service/s", "upstream.pass_host", "SNI"},
-		{"check type", upstream(`scheme: https, checks: {active: {type: http, port: 80}}`), "service/s", "upstream.checks.active.type", "with or without TLS"},
 		{"too many alternatives", route(`vars: [` + strings.Repeat(`[OR, [arg_a, ==, "1"], [arg_b, ==, "1"]], `, 7) + `]`), "route/r", "vars[6]", "more than 64 alternatives"},
 		{"has", route(`vars: [["!OR", [arg_a, has, 1]]]`), "route/r", "vars[0][1][1]", "operator has"},
 		{"unknown variable", route(`vars: [[server_addr, ==, "1"]]`), "route/r", "vars[0][0]", `"server_addr"`},

@@ -39,7 +39,7 @@ func TestTrace_MasksWhatComesFromSecrets(t *testing.T) {
 		t.Fatalf("got %v, %v; want one node and no secret", resp, err)
 	}
 	for _, cluster := range []string{resp.GetUpstreams()[0].GetCluster(), "traffic-split/route/removed/0", "callout/http://hush.internal"} {
-		n := &musterv1.DownNodeStatus{Cluster: cluster, Address: "hush.internal:80"}
+		n := &musterv1.DownNodeStatus{Cluster: cluster, Address: "hush.internal:80", ProbeErrors: []string{"TLS handshake for hush.internal: the certificate is invalid"}}
 		compiled.DescribeNode(view, n, true)
 		if n.GetAddress() != "***" || strings.Contains(n.String(), "hush") {
 			t.Errorf("the node of %s is %v", cluster, n)

@@ -1519,7 +1519,8 @@ type Upstream struct {
 	Timeout *Timeout `protobuf:"bytes,14,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// Connection pooling (keep-alive) for the nodes.
 	KeepalivePool *KeepalivePool `protobuf:"bytes,15,opt,name=keepalive_pool,json=keepalivePool,proto3" json:"keepalive_pool,omitempty"`
-	// TLS settings for connections to the nodes, with `scheme` `https`, `grpcs` or `tls`.
+	// TLS settings for connections to the nodes, with `scheme` `https`, `grpcs` or `tls`, and for
+	// probes with TLS.
 	Tls *UpstreamTls `protobuf:"bytes,16,opt,name=tls,proto3" json:"tls,omitempty"`
 	// Health checks. Without them every node counts as healthy.
 	Checks *Checks `protobuf:"bytes,17,opt,name=checks,proto3" json:"checks,omitempty"`
@@ -1756,7 +1757,8 @@ type Node struct {
 	// Values: 1 to 65535
 	// Example: 8080
 	Port int32 `protobuf:"varint,2,opt,name=port,proto3" json:"port,omitempty"`
-	// The node's share of requests, relative to the others'. 0 sends none.
+	// The node's share of requests, relative to the others'. 0 sends none. The addresses of a name
+	// [share it](nodes.md#weights).
 	//
 	// Default: 1
 	// Values: 0 to 1000000
@@ -2197,11 +2199,11 @@ func (x *Checks) GetPassive() *PassiveCheck {
 // ActiveCheck probes nodes.
 type ActiveCheck struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether a probe is an HTTP request or, with `tcp`, only a connection. Like requests, probes
-	// use TLS according to the upstream's `scheme`.
+	// Whether a probe is an HTTP request, one with TLS or, with `tcp`, only a connection. On the port
+	// of requests, an HTTP probe [keeps their TLS and HTTP/2](nodes.md#how-a-probe-connects).
 	//
 	// Default: http
-	// Values: `http`, or `https` with a `scheme` that uses TLS; `tcp`
+	// Values: `http`, `https`, `tcp`
 	// Example: tcp
 	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
 	// Timeout of a probe, in seconds.
@@ -2216,7 +2218,7 @@ type ActiveCheck struct {
 	// Default: 10
 	// Example: 10
 	Concurrency *int32 `protobuf:"varint,3,opt,name=concurrency,proto3,oneof" json:"concurrency,omitempty"`
-	// The Host header of a probe.
+	// The Host header of a probe, and its server name with TLS.
 	//
 	// Default: the node's own, or `upstream_host` with `pass_host: rewrite`
 	// Example: health.example.com
@@ -2232,7 +2234,9 @@ type ActiveCheck struct {
 	// Default: /
 	// Example: /healthz
 	HttpPath string `protobuf:"bytes,6,opt,name=http_path,json=httpPath,proto3" json:"http_path,omitempty"`
-	// Must equal the upstream's `tls.verify`: probes verify certificates as requests do.
+	// With false, probes accept any certificate. That is refused on a port where requests verify it.
+	//
+	// Default: the upstream's `tls.verify`
 	//
 	// Example: true
 	HttpsVerifyCertificate *bool `protobuf:"varint,7,opt,name=https_verify_certificate,json=httpsVerifyCertificate,proto3,oneof" json:"https_verify_certificate,omitempty"`
