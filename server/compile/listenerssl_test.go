@@ -21,3 +21,11 @@ func TestFull_CertificatesOfOneListenerConflict(t *testing.T) {
 		}
 	}
 }
+
+func TestNext_SslWithAFurtherNameMustKeepItsID(t *testing.T) {
+	file, _ := resource.DecodeFile("case.yaml", []byte("ssls: [{snis: [a.test], acme: {}}, {snis: [a.test, b.test], acme: {}}]"))
+	_, _, problems := compile.Empty().Next(newStore(t).commit(file.Resources))
+	if len(problems) == 0 || !strings.Contains(problems[0].Hint, "keep the old object's id") {
+		t.Errorf("got %v", problems)
+	}
+}

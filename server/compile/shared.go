@@ -245,7 +245,9 @@ func (t *txn) offers() []offer {
 			if other, found := taken[sni]; found {
 				t.problem(e.Key, resource.Problem{
 					Path: "snis", Code: resource.CodeConflict,
-					Message: strconv.Quote(sni) + " is already served by " + other.String(), Hint: "a name can have only one ssl object; put additional certificates in certs and keys",
+					Message: strconv.Quote(sni) + " is already served by " + other.String(),
+					Hint: "a name can have only one ssl object; to change an ssl's names, keep the old object's id in the file, since an omitted id is derived from snis; " +
+						"put further certificates for the same names in certs and keys",
 				})
 				continue
 			}
