@@ -19,6 +19,7 @@ type Member struct {
 
 // Documents reads a text of at most 64 MiB as File does, but of any number of
 // documents and whatever they hold. Those before a problem are returned beside it.
+// With variables, decK's expressions can stand wherever decK allows them.
 func (d Decoder) Documents(name string, data []byte) ([]*Value, Problems) {
 	s := &source{name: name, data: data}
 	if len(data) > maxFileSize {
@@ -29,15 +30,11 @@ func (d Decoder) Documents(name string, data []byte) ([]*Value, Problems) {
 	if s.data, failure = readText(data); failure != nil {
 		return nil, s.failed(failure)
 	}
-	var documents []document
-	if isJSON(s.data) {
-		var root *node
-		if root, failure = parseJSON(s.data); failure == nil {
-			documents = []document{{root: root}}
-		}
-	} else {
-		documents, failure = parseDocuments(s.data)
+	parse := parseText
+	if d.variables() != nil {
+		parse = parseTemplate
 	}
+	documents, failure := parse(s.data)
 	values := make([]*Value, len(documents))
 	var problems Problems
 	for i, document := range documents {
@@ -49,6 +46,18 @@ func (d Decoder) Documents(name string, data []byte) ([]*Value, Problems) {
 		problems = append(problems, s.failed(failure)...)
 	}
 	return values, problems
+}
+
+// parseText is parseDocuments for YAML or JSON.
+func parseText(data []byte) ([]document, *syntaxError) {
+	if !isJSON(data) {
+		return parseDocuments(data)
+	}
+	root, failure := parseJSON(data)
+	if failure != nil {
+		return nil, failure
+	}
+	return []document{{root: root}}, nil
 }
 
 func (n *node) value() *Value {

@@ -11,9 +11,18 @@ import (
 )
 
 // placeholder is a place for the value of an environment variable: ${NAME}, ${{NAME}},
-// ${{NAME:=default}} or, in files of decK, ${{ env "NAME" }}. In ${name} plugins have variables
-// of a request.
-var placeholder = regexp.MustCompile(`\$\{\{ *(?:env +["']?)?(\w+)["']? *(:=([^}]*))?\}\}|\$\{([A-Z][A-Z0-9_]*)\}`)
+// ${{NAME:=default}} or, in files of decK, ${{ env "NAME" }} with at most one function. In ${name} plugins have
+// variables of a request.
+var placeholder = regexp.MustCompile(`\$\{\{ *(env +["']?)?(\w+)["']? *(?:(:=[^}]*)|` + deckFunctions + `)?\}\}|\$\{([A-Z][A-Z0-9_]*)\}`)
+
+// The groups of placeholder. One of the two names is empty.
+const (
+	envGroup = iota + 1
+	nameGroup
+	defaultGroup
+	functionGroup
+	shellNameGroup
+)
 
 // unreplaced is the hint for a text that still names environment variables.
 func unreplaced(text string) string {
@@ -65,7 +74,7 @@ type replacer struct {
 }
 
 func (r *replacer) replaceNode(n *node) {
-	if r.done[n] || (n.kind != mapNode && (n.kind != stringNode || !placeholder.MatchString(n.text))) {
+	if r.done[n] || (n.kind != mapNode && (n.kind != stringNode || !strings.Contains(n.text, "${"))) {
 		return
 	}
 	r.done[n] = true
@@ -76,11 +85,13 @@ func (r *replacer) replaceNode(n *node) {
 		return
 	}
 	m := placeholder.FindStringSubmatch(n.text)
-	whole := m[0] == n.text
-	if v, _ := r.lookup(m[1] + m[4]); whole && v.Structure != nil {
-		*n = *v.Structure.node(n.at)
-		n.walk(func(part *node) { r.done[part] = true })
-		return
+	whole := m != nil && m[0] == n.text
+	if whole {
+		if v, _ := r.lookup(m[nameGroup] + m[shellNameGroup]); v.Structure != nil {
+			*n = *v.Structure.node(n.at)
+			n.walk(func(part *node) { r.done[part] = true })
+			return
+		}
 	}
 	text, quoted := r.replaceText(n.text, n.at)
 	n.text = text
@@ -94,19 +105,31 @@ func (r *replacer) replaceNode(n *node) {
 
 // replaceText replaces the placeholders of a text, and reports whether one of their values was quoted.
 func (r *replacer) replaceText(text string, at point) (_ string, quoted bool) {
+	if !strings.Contains(text, "${") {
+		return text, false
+	}
+	if _, failure := unsupportedExpression(text); failure != nil {
+		failure.at = at
+		r.problems = append(r.problems, r.source.failed(failure)...)
+		return text, false
+	}
 	text = placeholder.ReplaceAllStringFunc(text, func(found string) string {
 		m := placeholder.FindStringSubmatch(found)
-		name := m[1] + m[4]
+		name := m[nameGroup] + m[shellNameGroup]
 		failure := &syntaxError{at: at, code: CodeReference}
 		switch v, ok := r.lookup(name); {
 		case ok && v.Structure != nil:
 			failure.code, failure.message = CodeType, fmt.Sprintf("the variable %s is a list or an object, so it cannot be part of a text or a key", name)
 			failure.hint = "use it as a whole value, or give it a text"
 		case ok:
-			quoted = quoted || v.Quoted
-			return v.Text
-		case m[2] != "":
-			return m[3]
+			result, expected := applyFunction(m[functionGroup], v.Text)
+			if expected == "" {
+				quoted = quoted || v.Quoted
+				return result
+			}
+			failure.message = fmt.Sprintf("the variable %s must be %s for %s", name, expected, m[functionGroup])
+		case m[defaultGroup] != "":
+			return strings.TrimPrefix(m[defaultGroup], ":=")
 		default:
 			failure.message = fmt.Sprintf("the environment variable %s is not set", name)
 			failure.hint = fmt.Sprintf("set it, or write a default: ${{%s:=value}}", name)

@@ -54,6 +54,7 @@ var yamlProblems = []struct {
 	at                     *regexp.Regexp
 }{
 	{"", "this line is a Markdown code fence", "remove it, and the one at the end", regexp.MustCompile("^\\s*(```)")},
+	{"", templateFound, "muster convert --env replaces decK's variables", regexp.MustCompile(`(\$\{\{ *env )`)},
 	{"", templateFound, templateHint, regexp.MustCompile(`(\{\{|\{%)`)},
 	{"", "tabs are not allowed for indentation", "use spaces", regexp.MustCompile(`^ *(?:- *)*(\t)`)},
 	{"cannot start any token", "a value cannot begin with this character", "put the value in quotes", regexp.MustCompile("(?:^|[\\s,\\[{])([@`%|>])")},
