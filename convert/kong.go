@@ -126,6 +126,7 @@ type kongService struct {
 	base string
 	// passHost and hostHeader are the upstream's for routes that do not preserve the host.
 	passHost, hostHeader string
+	cookie               kongCookie
 	// skipped services take no HTTP requests in Kong. implied ones stand for a route's missing service.
 	skipped, implied bool
 }
@@ -248,7 +249,7 @@ var kongDefaults = map[string]string{
 	"service": "protocol host port path retries connect_timeout write_timeout read_timeout tls_verify",
 	"target":  "weight",
 	"upstream": `algorithm host_header hash_on hash_on_header hash_on_cookie hash_on_query_arg hash_fallback slots use_srv_name
-		hash_on_cookie_path sticky_sessions_cookie_path`,
+		hash_on_cookie_path sticky_sessions_cookie sticky_sessions_cookie_path`,
 }
 
 // settleDefaults accounts for the defaults that no object has used. An unknown one may restrict any route.
@@ -387,13 +388,20 @@ func (k *kong) writeService(s *kongService) {
 	}
 	keepsHost := keeping > len(routes)/2
 	if s.passHost, s.hostHeader = s.upstream.GetPassHost(), s.upstream.GetUpstreamHost(); keepsHost {
-		service.Upstream.PassHost, service.Upstream.UpstreamHost = "", ""
+		passClientHost(service.GetUpstream())
 	}
 	if keeping > 0 && s.upstream.GetTls().GetVerify() && resource.HasServerName(&musterv1.Upstream{Nodes: s.upstream.GetNodes()}) {
 		k.left(s.value, "requires the names of its nodes in their certificates, while Kong requires the client's Host for preserve_host",
 			"if the certificates have other names, list them in `tls.subject_alt_names`")
 	}
 	k.service(service, s.value)
+	if s.cookie.from != nil {
+		config := map[string]any{}
+		if cmp.Or(s.cookie.path, "/") != "/" {
+			config["path"] = s.cookie.path
+		}
+		k.add(service.GetPlugins(), resource.WhereService, "affinity-cookie", config, s.cookie.from)
+	}
 	own := s.handDownAuthentication()
 	k.placeOwn(service.GetPlugins(), resource.WhereService, s.value, own, own)
 	if s.fault != nil {

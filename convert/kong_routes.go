@@ -85,7 +85,7 @@ func (k *kong) writeRoute(service *musterv1.Service, r *kongRoute, keepsHost boo
 		template.Upstream = proto.CloneOf(service.GetUpstream())
 		template.Upstream.PassHost, template.Upstream.UpstreamHost = r.service.passHost, r.service.hostHeader
 		if r.keepsHost {
-			template.Upstream.PassHost, template.Upstream.UpstreamHost = "", ""
+			passClientHost(template.GetUpstream())
 		}
 	}
 	if r.fault != nil {

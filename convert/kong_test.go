@@ -211,8 +211,8 @@ func TestKong_DifferencesGetANote(t *testing.T) {
 		"config.remove":            "{host: s, routes: [{paths: [/], plugins: [{name: request-transformer, _config: c, config: {remove: {body: []}}}]}]}",
 		"healthchecks.threshold":   "{host: u}\nupstreams: [{name: u, targets: [{target: a}], healthchecks: {threshold: 50}}]",
 		"healthchecks.passive":     "{host: u}\nupstreams: [{name: u, targets: [{target: a}], healthchecks: {passive: {unhealthy: {timeouts: 2}}}}]",
-		"healthchecks.active":      "{host: u}\nupstreams: [{name: u, targets: [{target: a}], healthchecks: {active: {healthy: {interval: 1}, unhealthy: {timeouts: 2}}}}]",
-		"active.type":              "{host: u}\nupstreams: [{name: u, targets: [{target: a}], healthchecks: {active: {type: https, healthy: {interval: 1}, unhealthy: {http_failures: 2}}}}]",
+		"healthchecks.active":      "{host: u}\nupstreams: [{name: u, targets: [{target: a}], healthchecks: {active: {healthy: {interval: 1, successes: 1}, unhealthy: {interval: 1, timeouts: 2}}}}]",
+		"active.type":              "{host: u}\nupstreams: [{name: u, targets: [{target: a}], healthchecks: {active: {type: grpcs, healthy: {interval: 1}, unhealthy: {http_failures: 2}}}}]",
 		"path":                     "{url: 'http://s', path: /public}",
 		"config.remove.headers[0]": "{host: s, routes: [{paths: [/], plugins: [{name: key-auth}, {name: request-transformer, config: {remove: {headers: [X-Consumer-ID]}}}]}]}",
 	} {
@@ -260,7 +260,7 @@ _info:
   defaults:
     route: {methods: [GET], hosts: [inside.test]}
     target: {weight: 100}
-    upstream: {slots: 10000, hash_on_cookie_path: /, healthchecks: {active: {healthy: {interval: 7}, unhealthy: {http_failures: 2}}}}
+    upstream: {slots: 10000, hash_on_cookie_path: /, healthchecks: {active: {healthy: {interval: 7, successes: 1}, unhealthy: {interval: 7, http_failures: 2}}}}
 upstreams: [{name: u, targets: [{target: 'a.test:80'}]}]
 services: [{host: u, routes: [{paths: [/]}]}]`))
 	if len(result.Problems) > 0 {

@@ -63,9 +63,14 @@ func (k *kong) upstream(s *kongService) {
 	if scheme != "http" {
 		up.Scheme = scheme
 	}
+	if verify := k.safeguard(field("tls_verify")); isTLS(scheme) {
+		up.Tls = &musterv1.UpstreamTls{Verify: &verify}
+	}
 	if shared := k.upstreams[host]; shared != nil {
 		k.uses(s.value, shared)
 		k.balancer(up, shared)
+		s.cookie = k.algorithm(up, shared)
+		k.checks(up, cmp.Or(shared.get("healthchecks"), k.files[shared.file].defaults.get("upstream").peek("healthchecks")))
 	}
 	for _, n := range up.GetNodes() {
 		if strings.HasPrefix(n.GetHost(), "_") || strings.HasSuffix(strings.TrimSuffix(n.GetHost(), "."), ".consul") {
@@ -80,9 +85,6 @@ func (k *kong) upstream(s *kongService) {
 	if t := (&musterv1.Timeout{Connect: seconds("connect_timeout"), Send: seconds("write_timeout"), Read: seconds("read_timeout")}); t.Connect != 60 || t.Send != 60 || t.Read != 60 {
 		up.Timeout = t
 	}
-	if verify := k.safeguard(field("tls_verify")); isTLS(scheme) {
-		up.Tls = &musterv1.UpstreamTls{Verify: &verify}
-	}
 	if reference := s.get("client_certificate"); reference != nil {
 		if up.Tls == nil {
 			up.Tls = &musterv1.UpstreamTls{}
@@ -93,10 +95,13 @@ func (k *kong) upstream(s *kongService) {
 	s.upstream, s.base = up, base
 }
 
-// balancer gives an upstream the targets and the rules of one of Kong's.
+// balancer gives an upstream the targets and the Host of one of Kong's.
 func (k *kong) balancer(up *musterv1.Upstream, u *value) {
 	field := func(name string) *value { return k.field(u, "upstream", name) }
-	u.ignore("id", "created_at", "updated_at", "slots", "tags", "use_srv_name", "hash_on_cookie_path", "sticky_sessions_cookie_path")
+	u.ignore("id", "created_at", "updated_at", "slots", "tags")
+	if srv := field("use_srv_name"); srv.is(false) {
+		k.left(srv, "is skipped: the SRV records of targets are not looked up", "replace the nodes with `discovery_type: dns`")
+	}
 	up.Nodes = nil
 	for _, target := range slices.Concat(u.get("targets").items(), k.targets[u]) {
 		target.ignore("id", "created_at", "updated_at", "tags", "upstream")
@@ -104,10 +109,10 @@ func (k *kong) balancer(up *musterv1.Upstream, u *value) {
 			k.left(failover, "is skipped: the target gets requests like the others", "give its node a lower priority")
 		}
 		address := cmp.Or(target.get("target").text(), target.text())
-		host, port := address, int32(8000)
-		if at := strings.LastIndexByte(address, ':'); at > strings.LastIndexByte(address, ']') {
-			n, _ := strconv.ParseInt(address[at+1:], 10, 32)
-			host, port = address[:at], int32(n)
+		host, port := hostWithoutPort(address), int32(8000)
+		if host != address {
+			n, _ := strconv.ParseInt(address[len(host)+1:], 10, 32)
+			port = int32(n)
 		}
 		node := &musterv1.Node{Host: strings.Trim(host, "[]"), Port: port}
 		if weight := k.field(target, "target", "weight"); weight != nil && weight.number(100) != 100 {
@@ -129,134 +134,91 @@ func (k *kong) balancer(up *musterv1.Upstream, u *value) {
 	if header := field("host_header"); header != nil {
 		up.PassHost, up.UpstreamHost = "rewrite", header.text()
 	}
-	hashed := func(on, header, cookie *value) bool {
-		up.Type = "chash"
-		switch on.text() {
-		case "consumer":
-			up.HashOn = "consumer"
-		case "ip":
-			up.Key = "remote_addr"
-		case "header":
-			up.HashOn, up.Key = "header", header.text()
-		case "cookie":
-			up.HashOn, up.Key = "cookie", cookie.text()
-		case "path":
-			up.Key = "uri"
-		case "query_arg":
-			up.Key = "arg_" + field("hash_on_query_arg").text()
-		default:
-			up.Type = ""
-			return false
+}
+
+// kongCookie is the cookie that Kong sets for an upstream if a request lacks it.
+type kongCookie struct {
+	// from is the field that turns it on, and nil without a cookie.
+	from *value
+	path string
+}
+
+// algorithm gives an upstream the way in which one of Kong's chooses a target.
+func (k *kong) algorithm(up *musterv1.Upstream, u *value) (cookie kongCookie) {
+	field := func(name string) *value { return k.field(u, "upstream", name) }
+	// Dumps have both paths, whatever the algorithm.
+	hashPath, stickyPath := field("hash_on_cookie_path").text(), field("sticky_sessions_cookie_path").text()
+	algorithm, on := field("algorithm"), field("hash_on")
+	hashes := cmp.Or(on.text(), "none") != "none"
+	switch algorithm.text() {
+	case "", "round-robin", "consistent-hashing": // Kong hashes whenever hash_on is set
+		if !k.hashKey(up, u) && (hashes || algorithm.text() == "consistent-hashing") {
+			k.left(cmp.Or(on, algorithm), "cannot be converted: round robin is used instead", "")
 		}
-		return true
-	}
-	on := field("hash_on")
-	switch algorithm := field("algorithm"); algorithm.text() {
-	case "", "round-robin":
-		if !hashed(on, field("hash_on_header"), field("hash_on_cookie")) && on != nil && on.text() != "none" {
-			k.left(on, "cannot be converted: round robin is used instead", "")
+		if up.GetHashOn() == "cookie" {
+			cookie = kongCookie{on, hashPath}
 		}
-	case "consistent-hashing":
-		if !hashed(on, field("hash_on_header"), field("hash_on_cookie")) {
-			k.left(u, "cannot be converted: round robin is used instead", "")
-		}
+		return cookie
+	case "sticky-sessions":
+		up.Type, up.HashOn, up.Key = "chash", "cookie", field("sticky_sessions_cookie").text()
+		cookie = kongCookie{algorithm, stickyPath}
+		k.left(algorithm, "becomes a hash of the cookie: some sessions move when a node is added, or gets another weight", "")
 	case "least-connections":
 		up.Type = "least_conn"
 	default:
 		up.Type = "least_conn"
 		k.left(algorithm, "becomes least_conn", "")
 	}
-	if fallback := field("hash_fallback"); up.GetType() == "chash" && cmp.Or(fallback.text(), "none") != "none" {
-		k.left(fallback, "is skipped: an upstream has one hash key", "")
+	u.ignore("hash_fallback") // it has no meaning without hash_on
+	if hashes {
+		k.left(on, "is skipped: the algorithm is "+algorithm.text(), "")
 	}
-	k.checks(up, cmp.Or(u.get("healthchecks"), k.files[u.file].defaults.get("upstream").peek("healthchecks")))
+	return cookie
 }
 
-// checks carries health checks over. Kong's do nothing until an interval, or for passive
-// ones a number of failures, is set.
-func (k *kong) checks(up *musterv1.Upstream, checks *value) {
-	if checks == nil {
-		return
+// hashKey makes an upstream hash what Kong's hashes, and reports whether there is such a key.
+func (k *kong) hashKey(up *musterv1.Upstream, u *value) bool {
+	field := func(name string) *value { return k.field(u, "upstream", name) }
+	header, cookie, fallback := field("hash_on_header").text(), field("hash_on_cookie").text(), field("hash_fallback")
+	switch field("hash_on").text() {
+	case "consumer":
+		up.HashOn = "consumer"
+	case "ip":
+		up.Key = "remote_addr"
+	case "header":
+		up.HashOn, up.Key = "header", header
+	case "cookie":
+		up.HashOn, up.Key = "cookie", cookie
+	case "path":
+		up.Key = "uri"
+	case "query_arg":
+		up.Key = "arg_" + field("hash_on_query_arg").text()
+	default:
+		return false
 	}
-	if threshold := checks.get("threshold"); threshold.number(0) > 0 {
-		k.left(threshold, "is skipped: the upstream serves with any share of healthy nodes", "")
+	up.Type = "chash"
+	const skipped = "is skipped: a request without the key is hashed by its address"
+	switch fallback.text() {
+	case "", "none", "ip":
+	case "cookie":
+		k.left(fallback, skipped+", and gets no cookie", "to hash all requests by the cookie, set `hash_on: cookie` and convert again")
+	default:
+		k.left(fallback, skipped, "")
 	}
-	active, passive := checks.get("active"), checks.get("passive")
-	healthy, unhealthy := active.get("healthy"), active.get("unhealthy")
-	count := func(v *value) *int32 {
-		if n := int32(v.number(0)); n > 0 {
-			return &n
-		}
-		return nil
+	return true
+}
+
+// passClientHost makes an upstream send the Host of requests. Its probes keep theirs, as in Kong.
+func passClientHost(up *musterv1.Upstream) {
+	if active := up.GetChecks().GetActive(); active != nil && active.GetType() != "tcp" {
+		active.Host = cmp.Or(active.GetHost(), hostWithoutPort(up.GetUpstreamHost()))
 	}
-	interval := func(v *value) *float64 {
-		if n := v.get("interval").number(0); n > 0 {
-			return &n
-		}
-		return nil
+	up.PassHost, up.UpstreamHost = "", ""
+}
+
+func hostWithoutPort(address string) string {
+	if at := strings.LastIndexByte(address, ':'); at > strings.LastIndexByte(address, ']') {
+		return address[:at]
 	}
-	statuses := func(v *value) []int32 {
-		var out []int32
-		for _, status := range v.get("http_statuses").items() {
-			out = append(out, int32(status.number(0)))
-		}
-		return out
-	}
-	failures := func(v *value, tcp bool) *musterv1.UnhealthyThreshold {
-		threshold := &musterv1.UnhealthyThreshold{HttpStatuses: statuses(v), HttpFailures: count(v.get("http_failures"))}
-		if tcp {
-			threshold = &musterv1.UnhealthyThreshold{TcpFailures: count(v.get("tcp_failures"))}
-		}
-		return threshold
-	}
-	kind := active.get("type").text()
-	// Dumps have all fields, also of checks that are off.
-	active.ignore("concurrency", "https_verify_certificate", "https_sni", "http_path", "timeout")
-	passive.ignore("type")
-	for _, thresholds := range []*value{healthy, unhealthy, passive.get("healthy"), passive.get("unhealthy")} {
-		thresholds.ignore("http_statuses", "successes", "http_failures", "tcp_failures", "timeouts")
-	}
-	ejects := func(v *value) bool {
-		return cmp.Or(count(v.get("http_failures")), count(v.get("tcp_failures")), count(v.get("timeouts"))) != nil
-	}
-	if interval(healthy) == nil && interval(unhealthy) == nil {
-		if ejects(passive.get("unhealthy")) {
-			k.left(passive, "is skipped: only active checks can mark an ejected node healthy again", "add `checks.active` to the upstream, then `passive`")
-		}
-		return
-	}
-	if !ejects(unhealthy) && !ejects(passive.get("unhealthy")) { // Kong probes, but takes no node out
-		return
-	}
-	one := "http_failures"
-	if kind == "tcp" {
-		one = "tcp_failures"
-	}
-	if n := unhealthy.get(one).number(0); n == 0 || slices.ContainsFunc([]string{"tcp_failures", "timeouts"}, func(other string) bool {
-		return count(unhealthy.get(other)) != nil && unhealthy.get(other).number(0) != n
-	}) {
-		k.left(active, "counts all kinds of failed probes together, up to "+one+" or its default", "")
-	}
-	if tls := up.GetScheme() == "https" || up.GetScheme() == "grpcs"; kind != "tcp" && tls != (kind == "https" || kind == "grpcs") {
-		k.left(cmp.Or(active.get("type"), active), "probes use TLS if the service does, whatever their type", "")
-	}
-	up.Checks = &musterv1.Checks{Active: &musterv1.ActiveCheck{
-		HttpPath:  active.get("http_path").text(),
-		Healthy:   &musterv1.HealthyThreshold{Interval: interval(healthy), HttpStatuses: statuses(healthy), Successes: count(healthy.get("successes"))},
-		Unhealthy: failures(unhealthy, kind == "tcp"),
-	}}
-	up.Checks.Active.Unhealthy.Interval = interval(unhealthy)
-	if kind == "tcp" {
-		up.Checks.Active.Type, up.Checks.Active.HttpPath, up.Checks.Active.Healthy.HttpStatuses = "tcp", "", nil
-	}
-	if timeout := active.get("timeout").number(1); timeout != 1 {
-		up.Checks.Active.Timeout = &timeout
-	}
-	if t := passive.get("unhealthy"); ejects(t) {
-		up.Checks.Passive = &musterv1.PassiveCheck{Unhealthy: failures(t, false)}
-		up.Checks.Passive.Unhealthy.TcpFailures = cmp.Or(count(t.get("tcp_failures")), count(t.get("timeouts")))
-		if count(t.get("http_failures")) == nil {
-			up.Checks.Passive.Type, up.Checks.Passive.Unhealthy.HttpStatuses = "tcp", nil
-		}
-	}
+	return address
 }
