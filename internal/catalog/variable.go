@@ -160,8 +160,25 @@ func (v Variable) Key(x *Exchange) string {
 	return v.Value(x)
 }
 
-// reference matches $name and ${name}.
-var reference = regexp.MustCompile(`\$(\w+|\{\w+\})`)
+// Reference matches $name, and all from a ${ to the next } or the end of the text.
+var Reference = regexp.MustCompile(`\$(?:\w+|\{[^}]*\}?)`)
+
+// ReferenceName returns the name in a match of [Reference]. Between braces a name can also have dashes and dots. Any other
+// match is [Unreadable].
+func ReferenceName(reference string) string {
+	inner, braced := strings.CutPrefix(reference, "${")
+	if !braced {
+		return reference[1:]
+	}
+	if name, closed := strings.CutSuffix(inner, "}"); closed && name != "" && plainParam.MatchString(name) {
+		return name
+	}
+	return reference
+}
+
+// Unreadable reports whether a result of [ReferenceName] is a whole reference that holds no name, such as ${a ?? b}.
+// No variable is called so: every check of variables refuses it, and [Expand] never leaves it in a text.
+func Unreadable(name string) bool { return strings.HasPrefix(name, "${") }
 
 // References lists the names of the variables in a text such as `$host:${server_port}`.
 func References(text string) []string {
@@ -178,5 +195,5 @@ func Expand(text string, value func(name string) string) string {
 	if !strings.Contains(text, "$") { // most have none, and replacing would copy them
 		return text
 	}
-	return reference.ReplaceAllStringFunc(text, func(found string) string { return value(strings.Trim(found, "${}")) })
+	return Reference.ReplaceAllStringFunc(text, func(found string) string { return value(ReferenceName(found)) })
 }

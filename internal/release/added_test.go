@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -71,6 +72,21 @@ func TestCheck_AcceptsThePredecessorAndLater(t *testing.T) {
 	} {
 		if err := release.Check("gw-1", n); (err == nil) != (want == "") || (err != nil && !strings.HasPrefix(err.Error(), want)) {
 			t.Errorf("release %s: %v", n, err)
+		}
+	}
+}
+
+func TestAdded_HasVariablesWithDashes(t *testing.T) {
+	for text, isNew := range map[string]bool{"/a": false, "/$uri-${arg_a}$": false, "/${arg_a}/${arg_a-b}": true} {
+		config := &structpb.Struct{Fields: map[string]*structpb.Value{"uri": structpb.NewStringValue(text)}}
+		for _, route := range []*musterv1.Route{
+			{Plugins: map[string]*structpb.Struct{"auth-request": config}},
+			{Plugins: map[string]*structpb.Struct{"proxy-rewrite": config}},
+			{Upstream: &musterv1.Upstream{Key: text}},
+		} {
+			if got := release.Added().In(route); (got != "") != isNew {
+				t.Errorf("%v: got %q", route, got)
+			}
 		}
 	}
 }

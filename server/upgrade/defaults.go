@@ -36,6 +36,7 @@ var changedDefaults = []func(*musterv1.Resource) []omission{
 	unverifiedServices,
 	unverifiedHandshakes,
 	quotasByAddress,
+	unreadableVariables,
 }
 
 // ofDefaults returns the omissions on both sides of a group's rollout, except in the objects of the view checked.

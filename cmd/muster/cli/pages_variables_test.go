@@ -30,6 +30,9 @@ func variablesPage() string {
 
 Request variables have the names and meanings that they have in APISIX. In a string, write ~$name~ or ~${name}~; in a condition, the name alone.
 
+A name with dashes or dots needs the braces, as in ~${cookie_X-Access-Token}~. Anything else after ~${~ is refused, including APISIX's ~${name ?? default}~.
+In a ~log_format~ and in the lists of proxy-cache, a variable is the whole string and has no braces.
+
 ## Places
 
 | Place | Fields |

@@ -10,12 +10,10 @@ import (
 
 	"github.com/musterhq/muster/extension"
 	"github.com/musterhq/muster/extension/settings"
+	"github.com/musterhq/muster/internal/catalog"
 )
 
-var (
-	variableReference = regexp.MustCompile(`\$(\w+|\{\w+\})`)
-	groupReference    = regexp.MustCompile(`\$(\d+|\{\d+\})`)
-)
+var groupReference = regexp.MustCompile(`\$(\d+|\{\d+\})`)
 
 // Rule is the uri or regex_uri of proxy-rewrite. It applies to decoded paths.
 type Rule struct {
@@ -69,7 +67,7 @@ func (m Match) Group(number string) string {
 func (p *Rule) Target(r *extension.Request) (string, bool) {
 	var t newTarget
 	if p.URI != "" {
-		t.expand(p.URI, variableReference, r.Var)
+		t.expand(p.URI, catalog.Reference, r.Var)
 	} else if m := p.Match(r); m.at != nil {
 		t.insert(m.path[:m.at[0]])
 		t.expand(m.replacement, groupReference, m.Group)
@@ -88,7 +86,7 @@ func (t *newTarget) expand(template string, reference *regexp.Regexp, value func
 	from := 0
 	for _, at := range reference.FindAllStringIndex(template, -1) {
 		t.WriteString(template[from:at[0]])
-		t.insert(value(strings.Trim(template[at[0]:at[1]], "${}")))
+		t.insert(value(catalog.ReferenceName(template[at[0]:at[1]])))
 		from = at[1]
 	}
 	t.WriteString(template[from:])

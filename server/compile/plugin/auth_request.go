@@ -41,6 +41,7 @@ services:
 		Delivery:    commonDelivery,
 		Environment: Environment{Needed: "uri signin", Related: "ssl_ca"},
 		Phase:       Restricting,
+		templates:   []string{"uri", "signin", "headers"},
 		Schemas: onRequests(`{
 			"type": "object",
 			"properties": {
@@ -97,7 +98,7 @@ func checkAuthRequest(config Config) resource.Problems {
 }
 
 func checkAuthVariables(path, text string) resource.Problems {
-	for _, name := range append(catalog.References(text), otherSyntax.FindAllString(text, -1)...) {
+	for _, name := range catalog.References(text) {
 		if !settings.IsAuthVariable(name) && !resource.IsSecretRef(text) {
 			return problemAt(path, resource.CodeUnsupported, "the variable "+name+" is not supported", variablesHint(catalog.InCacheKeys)+", request_id, escaped_request_uri")
 		}

@@ -5,7 +5,6 @@ import (
 	_ "embed" // the script
 	"fmt"
 	"maps"
-	"regexp"
 	"strings"
 	"time"
 
@@ -90,7 +89,7 @@ func storeLogger(p Plugin, schema string) Plugin {
 	}
 	checkNew := p.CheckNew
 	p.CheckNew = func(c Config) resource.Problems {
-		problems := append(checkLoggerVariables(c), warnOfLoggedStatuses(c)...)
+		problems := append(checkLoggerVariables(c, p.templates), warnOfLoggedStatuses(c)...)
 		if checkNew == nil {
 			return problems
 		}
@@ -187,7 +186,7 @@ func checkLoggerConditions(c Config) resource.Problems {
 }
 
 // checkLoggerVariables warns of variables that never have a value. APISIX takes any name.
-func checkLoggerVariables(c Config) resource.Problems {
+func checkLoggerVariables(c Config, templates []string) resource.Problems {
 	v := &variableCheck{Config: c}
 	for _, name := range []string{"log_format", "log_format_extra"} {
 		v.format(name, c.GetFields()[name])
@@ -196,20 +195,11 @@ func checkLoggerVariables(c Config) resource.Problems {
 	for _, path := range sortedKeys(all) {
 		v.conditions(path, varsAt(path, all[path]).All)
 	}
-	for _, name := range []string{"log_labels", "field"} {
-		texts := c.GetFields()[name].GetStructValue().GetFields()
-		for _, key := range sortedKeys(texts) {
-			if text := texts[key].GetStringValue(); !resource.IsSecretRef(text) {
-				for _, m := range variableInText.FindAllStringSubmatch(text, -1) {
-					v.variable(below(name, key), m[1])
-				}
-			}
-		}
+	for _, u := range variablesIn(catalog.InLogStores, templates...)(c) {
+		v.variable(u.path, u.name)
 	}
 	return v.problems
 }
-
-var variableInText = regexp.MustCompile(`\$\{?(\w+)`)
 
 type variableCheck struct {
 	Config
@@ -217,8 +207,11 @@ type variableCheck struct {
 }
 
 func (v *variableCheck) format(path string, value *structpb.Value) {
-	if name, is := strings.CutPrefix(value.GetStringValue(), "$"); is && !resource.IsSecretRef(value.GetStringValue()) {
-		v.variable(path, name)
+	switch text := value.GetStringValue(); {
+	case strings.HasPrefix(text, "${"):
+		v.problems = append(v.problems, problemAt(path, resource.CodeUnsupported, "a format has no variables in braces", "write $name as the whole value")...)
+	case strings.HasPrefix(text, "$") && !resource.IsSecretRef(text):
+		v.variable(path, text[1:])
 	}
 	fields := value.GetStructValue().GetFields()
 	for _, name := range sortedKeys(fields) {

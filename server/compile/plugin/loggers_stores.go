@@ -161,6 +161,7 @@ global_rules:
     endpoint_addrs: ["http://loki.internal:3100"]
     log_labels: {job: gateway, service: $service_name}`,
 		Environment: Environment{Needed: "endpoint_addrs", Related: "tenant_id headers ssl_ca"},
+		templates:   []string{"log_labels"},
 		Check: func(c Config) resource.Problems {
 			problems := checkHTTPStore(c)
 			for _, name := range sortedKeys(c.GetFields()["log_labels"].GetStructValue().GetFields()) {
@@ -195,6 +196,7 @@ global_rules:
     endpoint_addrs: ["https://search.internal:9200"]
     field: {index: "gateway-{%Y.%m.%d}"}`,
 		Environment: Environment{Needed: "endpoint_addr endpoint_addrs", Related: "auth headers ssl_ca"},
+		templates:   []string{"field"},
 		Check:       checkHTTPStore,
 	}, `{"type": "object", "required": ["field"], "oneOf": [{"required": ["endpoint_addrs"]}, {"required": ["endpoint_addr"]}], "properties": {`+storeURLs+`,
 		"endpoint_addr": {"type": "string", "description": "The older form of endpoint_addrs: one URL."},

@@ -12,6 +12,7 @@ import (
 	tracingv3 "github.com/envoyproxy/go-control-plane/envoy/type/tracing/v3"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
@@ -120,7 +121,7 @@ func (c *tracesConfig) attributes() []*tracingv3.CustomTag {
 	var tags []*tracingv3.CustomTag
 	for _, variable := range c.Variables {
 		if format, known := logVariable(variable); known {
-			tags = append(tags, Attribute(variable, format))
+			tags = append(tags, Attribute(strings.TrimPrefix(variable, catalog.Exact("")), format))
 		}
 	}
 	for _, header := range c.Headers {

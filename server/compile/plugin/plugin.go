@@ -107,6 +107,8 @@ type Plugin struct {
 	// variables lists the variables in a checked configuration, except those in conditions and of log stores.
 	// May be nil.
 	variables func(Config) []use
+	// templates lists further fields whose strings have variables, of which the plugin checks the names itself.
+	templates []string
 	// Schemas say what a configuration may hold.
 	Schemas Schemas
 	// Check finds what a schema cannot say and what cannot be compiled. May be nil.

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"slices"
+	"strings"
 
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	matchingv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/matching/v3"
@@ -15,7 +16,9 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/internal/release"
+	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -75,4 +78,24 @@ func UnshardedLimits(shards []*anypb.Any) map[string]proto.Message {
 	}}}
 	all[wire.AllLimits] = limitSequence(sections, &corev3.TypedExtensionConfig{Name: countedKey, TypedConfig: packed(note)})
 	return all
+}
+
+// BraceFaults returns the [Plugins.Faults] of the fields in which braces hold more than letters, digits and underscores.
+// Release 0.7 took those for text.
+func (s *Plugins) BraceFaults(plugin string, where resource.Where, config *structpb.Struct) resource.Problems {
+	p := s.byName[plugin]
+	if p == nil || (p.variables == nil && p.templates == nil) {
+		return nil
+	}
+	var paths []string
+	eachString("", structpb.NewStructValue(config), func(path, text string) {
+		if slices.ContainsFunc(catalog.References(text), func(name string) bool { return strings.ContainsAny(name, "$.-") }) {
+			paths = append(paths, path)
+		}
+	})
+	if paths == nil {
+		return nil
+	}
+	faults, _ := s.Faults(plugin, where, config).Warnings()
+	return slices.DeleteFunc(faults, func(p resource.Problem) bool { return !slices.Contains(paths, p.Path) })
 }

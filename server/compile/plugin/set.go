@@ -142,6 +142,9 @@ func (s *Plugins) checked(plugin string, where resource.Where, config *structpb.
 	}
 	problems = append(problems, c.schema.check("", structpb.NewStructValue(c.Struct))...)
 	if len(problems) == 0 {
+		problems = p.unreadableVariables(c)
+	}
+	if len(problems) == 0 {
 		problems = checkParts(c, p.Parts)
 	}
 	if len(problems) == 0 && p.Check != nil {

@@ -152,10 +152,12 @@ func TestCheck_Problems(t *testing.T) {
 		{"limit-count", resource.WhereRoute, `{count: 1, time_window: 1, policy: redis, redis_host: r, sync_interval: 1}`, []string{"sync_interval: invalid: less than time_window"}},
 		{"limit-count", resource.WhereRoute, `{count: 1, time_window: 1, redis_host: r}`, []string{"redis_host: unsupported: no effect"}},
 		{"limit-count", resource.WhereService, `{count: 1, time_window: 1, policy: group, key: route_id}`, []string{"key: unsupported: cannot count by"}},
-		{"proxy-rewrite", resource.WhereRoute, `{headers: {x-a: "$arg_a", set: {x-b: "${http_b ?? none}", x-c: $host}}}`, []string{
-			"headers.x-a: unsupported: APISIX ignores",
-			"headers.set.x-b: unsupported: not replaced", "headers.set.x-c: unsupported: capitals", "headers.x-a: unsupported: not decoded",
+		{"proxy-rewrite", resource.WhereRoute, `{headers: {x-a: "$arg_a", set: {x-c: $host}}}`, []string{
+			"headers.x-a: unsupported: APISIX ignores", "headers.set.x-c: unsupported: capitals", "headers.x-a: unsupported: not decoded",
 		}},
+		{"proxy-rewrite", resource.WhereRoute, `{headers: {set: {x-b: "${http_b ?? none}"}}}`, []string{"headers.set.x-b: unsupported: default after ??"}},
+		{"limit-conn", resource.WhereRoute, `{conn: 1, burst: 0, default_conn_delay: 1, key_type: var_combination, key: "$host ${arg_a ?? b}"}`, []string{"key: unsupported: cannot count by"}},
+		{"http-logger", resource.WhereRoute, `{uri: "http://l.test", log_format: {a: "${host}"}}`, []string{"log_format.a: unsupported: no variables in braces"}},
 		{"redirect", resource.WhereRoute, `{regex_uri: ["^/a", /b]}`, []string{"regex_uri[1]: unsupported: the path alone"}},
 		{"response-rewrite", resource.WhereRoute, `{vars: [[OR, [status, ==, 200], [arg_a, ==, a]]]}`, []string{"vars[0]: unsupported: AND only"}},
 		{"response-rewrite", resource.WhereGlobalRule, `{vars: [[status, ==, 200], [arg_a, ==, a]]}`, []string{"vars[1]: unsupported: status only"}},

@@ -2,7 +2,7 @@ package plugin
 
 import (
 	"fmt"
-	"regexp"
+	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/types/known/structpb"
@@ -25,6 +25,30 @@ func (p *Plugin) uses(c Config) []use {
 	return p.variables(c)
 }
 
+// references is uses with the variables in the plugin's templates, which have no place.
+func (p *Plugin) references(c Config) []use {
+	return slices.Concat(p.uses(c), variablesIn(0, p.templates...)(c))
+}
+
+// unreadableVariables refuses each field with a ${...} that holds no name. The messages quote nothing, since such a
+// text may be a password.
+func (p *Plugin) unreadableVariables(c Config) (problems resource.Problems) {
+	for _, u := range p.references(c) {
+		if !catalog.Unreadable(u.name) {
+			continue
+		}
+		message, hint := "has a ${ that begins no variable", "write ${name}, with only letters, digits, _, - and . between the braces"
+		switch {
+		case strings.HasPrefix(u.name, "${{"):
+			hint = "--env substitutes environment variables for ${{NAME}}"
+		case strings.Contains(u.name, "??"):
+			message, hint = "a variable's default after ?? is not supported", "write ${name}; set_if_absent of proxy-rewrite gives a request header a default"
+		}
+		problems = append(problems, problemAt(u.path, resource.CodeUnsupported, message, hint)...)
+	}
+	return slices.Compact(problems)
+}
+
 // variablesIn is the Plugin.variables of a plugin with variables in the strings below some fields.
 func variablesIn(place catalog.Places, fields ...string) func(Config) []use {
 	return func(c Config) (all []use) {
@@ -33,7 +57,7 @@ func variablesIn(place catalog.Places, fields ...string) func(Config) []use {
 				if resource.IsSecretRef(text) || setsHost(path, text) || (place&(catalog.InLogFiles|catalog.InCacheKeys) != 0 && !strings.HasPrefix(text, "$")) {
 					return
 				}
-				for _, name := range append(catalog.References(text), otherSyntax.FindAllString(text, -1)...) {
+				for _, name := range catalog.References(text) {
 					all = append(all, use{path, name, place})
 				}
 			})
@@ -48,9 +72,6 @@ func setsHost(path, text string) bool {
 	name, _, _ := strings.Cut(text, ":")
 	return strings.Contains(path, "headers.") && (strings.EqualFold(field, "host") || (field == "add" && strings.EqualFold(name, "host")))
 }
-
-// otherSyntax matches what APISIX reads and muster sends as it is, such as ${arg_a ?? none}.
-var otherSyntax = regexp.MustCompile(`\$\{\w*[^\w}][^}]*\}`)
 
 // eachString visits the strings in a value, in a fixed order.
 func eachString(path string, v *structpb.Value, visit func(path, text string)) {
@@ -81,8 +102,6 @@ func (u use) differences() resource.Problems {
 // differencesAt adds to differences those that depend on the plugin and its object.
 func (u use) differencesAt(plugin string, where resource.Where) resource.Problems {
 	switch {
-	case strings.HasPrefix(u.name, "$"):
-		return difference(u.path, u.name+" is not replaced", "write ${name}, with letters, digits and underscores only")
 	case u.name == "uri" && u.place == catalog.InLocalLimits:
 		return difference(u.path, "Envoy cannot decode the path: it counts %c3 and %C3 apart, and also @ and %40 after the first two such characters", "set policy: group")
 	case plugin == "redirect" && (u.name == "host" || u.name == "uri"): // the URL means the same

@@ -1,7 +1,6 @@
 package plugin
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
@@ -11,9 +10,6 @@ import (
 	"github.com/musterhq/muster/internal/catalog"
 	"github.com/musterhq/muster/resource"
 )
-
-// inexactName finds the variables that have an exact form: a whole string, or a reference in one.
-var inexactName = regexp.MustCompile(`^(?:cookie_|(?i:http_x.forwarded.for))[\w.-]*$|\$\{?(?:cookie_|(?i:http_x_forwarded_for))\w*`)
 
 // privateVariables refuses the names that only the compiler writes.
 func (p *Plugin) privateVariables(c Config) (problems resource.Problems) {
@@ -27,7 +23,7 @@ func (p *Plugin) privateVariables(c Config) (problems resource.Problems) {
 
 // withExactVariables returns the configuration with the exact forms of its variables.
 func (o *Output) withExactVariables(p *Plugin, c Config) Config {
-	if !p.hasVariablesAnywhere() && !slices.ContainsFunc(p.uses(c), func(u use) bool { return inexactName.MatchString(u.name) }) {
+	if !p.Watches && !slices.ContainsFunc(p.references(c), func(u use) bool { return exactName(u.name, false) != u.name }) {
 		return c
 	}
 	// Log stores note the headers before any plugin runs.
@@ -42,34 +38,43 @@ func (s *Plugins) metadata(plugin string, metadata *structpb.Struct) Config {
 	return s.byName[plugin].withExactVariables(s.config(plugin, resource.WhereMetadata, metadata), false)
 }
 
-// hasVariablesAnywhere reports whether every string of the plugin that names a variable stands for it.
-func (p *Plugin) hasVariablesAnywhere() bool { return p.Watches || p.Name == "auth-request" }
+// exactName returns the name under which a variable has APISIX's value. If rewritten, proxy-rewrite has changed
+// X-Forwarded-For, whose last entry then counts.
+func exactName(name string, rewritten bool) string {
+	if v := catalog.VariableNamed(name); !catalog.IsExact(name) && (v.Name == "cookie_" || (v.IsForwardedFor() && !rewritten)) {
+		return catalog.Exact(name)
+	}
+	return name
+}
 
-// withExactVariables renames the variables. If rewritten, proxy-rewrite has changed X-Forwarded-For, whose last entry then counts.
+// withExactVariables renames the variables. It changes only strings whose variables data planes replace, because any other
+// string would be sent with the new name in it.
 func (p *Plugin) withExactVariables(c Config, rewritten bool) Config {
-	uses, exact := p.uses(c), c
+	references, exact := p.references(c), c
 	exact.Struct, exact.cache = proto.CloneOf(c.Struct), &decoded{}
+	rename := func(reference string) string {
+		name := catalog.ReferenceName(reference)
+		return strings.Replace(reference, name, exactName(name, rewritten), 1)
+	}
 	eachStringValue("", structpb.NewStructValue(exact.Struct), func(path string, v *structpb.Value) {
-		used := slices.ContainsFunc(uses, func(u use) bool { return path == u.path || strings.HasPrefix(path, u.path+"[") })
-		if !used && !p.hasVariablesAnywhere() {
-			return
+		text := v.GetStringValue()
+		used := slices.ContainsFunc(references, func(u use) bool { return path == u.path || strings.HasPrefix(path, u.path+"[") })
+		switch {
+		case p.Watches && strings.HasPrefix(path, "log_format") && text[0] == '$':
+			text = "$" + exactName(text[1:], rewritten)
+		case used && path == "key" && !strings.Contains(text, "$"), p.Watches && namesVariable(path):
+			text = exactName(text, rewritten)
+		case used:
+			text = catalog.Reference.ReplaceAllStringFunc(text, rename)
 		}
-		v.Kind = &structpb.Value_StringValue{StringValue: inexactName.ReplaceAllStringFunc(v.GetStringValue(), func(found string) string {
-			name := strings.TrimLeft(found, "${")
-			variable := catalog.VariableNamed(name)
-			hasExactForm := variable.IsForwardedFor() || variable.Name == "cookie_"
-			if !hasExactForm || (rewritten && variable.IsForwardedFor()) || (name == found && !namesVariable(path)) {
-				return found
-			}
-			return strings.TrimSuffix(found, name) + catalog.Exact(name)
-		})}
+		v.Kind = &structpb.Value_StringValue{StringValue: text}
 	})
 	return exact
 }
 
-// namesVariable reports whether the string at a path is a variable without a dollar sign: the key of a limit, the
+// namesVariable reports whether the string at a path of a logger or tracer is a variable without a dollar sign: the
 // left side of a comparison, or an attribute of a span.
 func namesVariable(path string) bool {
 	field, _, _ := strings.Cut(path, "[")
-	return field == "key" || field == "additional_attributes" || ((field == "match" || strings.HasSuffix(field, "_expr")) && strings.HasSuffix(path, "[0]"))
+	return field == "additional_attributes" || ((field == "match" || strings.HasSuffix(field, "_expr")) && strings.HasSuffix(path, "[0]"))
 }
