@@ -45,6 +45,10 @@ console-types: console-tools
 chart: need-history $(HELM)/helm ## Lint the Helm chart, and check what it renders and refuses.
 	PATH="$(CURDIR)/$(HELM):$$PATH" scripts/chart.sh $(PREVIOUS_COMMIT)
 
+.PHONY: redis-tls
+redis-tls: redis ## Test limits against a Redis cluster and Sentinel with TLS, through a failover of each.
+	$(GO) test -tags e2e -count 1 -run '^TestRedisTLS_' ./extension/limits
+
 # Shell scripts are known by their name or their interpreter line.
 shell_scripts = $(sort $(shell git ls-files '*.sh'; git grep -InE '^.!/.*[/ ](ba)?sh( |$$)' | sed -n 's/:1:.*//p'))
 

@@ -25,7 +25,16 @@ type Server struct {
 }
 
 // Start runs a server with further lines of configuration and arguments, and waits until it listens.
-func Start(config string, args ...string) (s *Server, err error) {
+func Start(config string, args ...string) (*Server, error) {
+	return start("port", config, args)
+}
+
+// StartTLS is Start for a server that speaks TLS at Addr. config must name its certificate, and may add a plain port.
+func StartTLS(config string, args ...string) (*Server, error) {
+	return start("port 0\ntls-port", config, args)
+}
+
+func start(portOption, config string, args []string) (s *Server, err error) {
 	program, err := exec.LookPath("redis-server")
 	if err != nil {
 		return nil, ErrMissing
@@ -40,7 +49,7 @@ func Start(config string, args ...string) (s *Server, err error) {
 	file := filepath.Join(s.dir, "redis.conf")
 	s.Addr, s.cmd = net.JoinHostPort("127.0.0.1", strconv.Itoa(s.Port)), exec.Command(program, append([]string{file}, args...)...)
 	s.cmd.Dir = s.dir
-	if err = os.WriteFile(file, fmt.Appendf(nil, "bind 127.0.0.1\nport %d\nlogfile log\n%s\n", s.Port, config), 0o600); err == nil {
+	if err = os.WriteFile(file, fmt.Appendf(nil, "bind 127.0.0.1\n%s %d\nlogfile log\n%s\n", portOption, s.Port, config), 0o600); err == nil {
 		err = s.cmd.Start()
 	}
 	for deadline := time.Now().Add(30 * time.Second); s.cmd.Process != nil && time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
