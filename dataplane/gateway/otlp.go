@@ -43,7 +43,7 @@ func (g *Gateway) newOTLPLog(m *otellogv3.OpenTelemetryAccessLogConfig) (func(x 
 	return func(x *exchange) { g.writeLine(lines.write, records, x) }, err
 }
 
-// collector sends each write, which is a list of records or spans, in a request. It is comparable, so
+// collector sends each write, which is a list of records or spans. It is comparable, so
 // that listeners share a writer.
 type collector struct {
 	gw           *Gateway
@@ -73,7 +73,9 @@ func (c collector) Write(items []byte) (int, error) {
 		name, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), ":")
 		to.Header.Set(name, value)
 	}
-	err := otlp.Export(context.Background(), to, c.source, items)
+	ctx, cancel := context.WithTimeout(context.Background(), c.timeout) // for all parts, since a shutdown waits
+	defer cancel()
+	err := otlp.ExportSplitting(ctx, to, c.source, items)
 	c.gw.plugins.ReportDependency("opentelemetry", c.url, err)
 	return len(items), err
 }

@@ -3,6 +3,7 @@ package otlp
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -57,6 +58,48 @@ func Export(ctx context.Context, to Target, from Source, items []byte) error {
 	rest := count.ProtoReflect().GetUnknown()
 	message, _ := protowire.ConsumeBytes(rest[min(len(rest), protowire.SizeTag(2)):]) // error_message, if any
 	return &Rejected{Items: count.GetValue(), reason: to.Reason(message, body)}
+}
+
+// ExportSplitting is Export for a sender that does not split batches itself. If the collector refuses the items for good,
+// and one of them may be the cause, it sends their halves, and so on down to single items. The error is then nil, a *Rejected, or
+// the first one that a retry could cure; the collector may have some of the items even so.
+func ExportSplitting(ctx context.Context, to Target, from Source, items []byte) error {
+	err := Export(ctx, to, from, items)
+	response, responded := errors.AsType[*Error](err)
+	if !responded || !response.Final() || !response.Divisible() {
+		return err
+	}
+	middle, count := halve(items)
+	if count < 2 {
+		return &Rejected{Items: int64(count), reason: response.Error()}
+	}
+	all := &Rejected{}
+	for _, half := range [][]byte{items[:middle], items[middle:]} {
+		err := ExportSplitting(ctx, to, from, half)
+		if rejected, is := errors.AsType[*Rejected](err); is {
+			all.Items, all.reason = all.Items+rejected.Items, rejected.reason
+		} else if err != nil {
+			return err
+		}
+	}
+	if all.Items == 0 {
+		return nil
+	}
+	return all
+}
+
+// halve returns where the second half of the items begins, and their number.
+func halve(items []byte) (middle, count int) {
+	starts := []int{0}
+	for at := 0; at < len(items); starts = append(starts, at) {
+		_, _, n := protowire.ConsumeField(items[at:])
+		if n < 0 {
+			break
+		}
+		at += n
+	}
+	count = len(starts) - 1
+	return starts[count/2], count
 }
 
 func appendMessage(b []byte, number protowire.Number, m proto.Message) []byte {

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -58,6 +59,55 @@ func TestExport_ReportsPartialSuccess(t *testing.T) {
 		_, err := export(t, &logsv1.LogRecord{}, response)
 		if rejected, is := errors.AsType[*Rejected](err); (err == nil) != (want == "") || (err != nil && (!is || rejected.Error() != want)) {
 			t.Errorf("%q: %v, want %q", response, err, want)
+		}
+	}
+}
+
+func TestExportSplitting_LosesOnlyTheItemsThatAreRefused(t *testing.T) {
+	for _, c := range []struct {
+		items, stored string
+		status        int
+		rejected      int64 // -1 for an error of Post
+	}{
+		{"abcde", "abcde", 413, 0},
+		{"aXbcdXe", "abcde", 400, 2},
+		{"X", "", 422, 1},
+		{"aXb", "", 415, -1},
+		{"aXb", "", 500, -1},
+	} {
+		stored := make(chan string, len(c.items))
+		to := serve(t, func(w http.ResponseWriter, r *http.Request) {
+			body, _ := io.ReadAll(r.Body)
+			logs, items := &logsv1.LogsData{}, ""
+			if err := proto.Unmarshal(body, logs); err != nil {
+				t.Error(err)
+			}
+			for _, record := range logs.GetResourceLogs()[0].GetScopeLogs()[0].GetLogRecords() {
+				items += record.GetBody().GetStringValue()
+			}
+			if len(items) > 2 || strings.Contains(items, "X") {
+				w.WriteHeader(c.status)
+				return
+			}
+			stored <- items
+		})
+		var items []byte
+		for _, item := range c.items {
+			items = Append(items, &logsv1.LogRecord{Body: Value(string(item))})
+		}
+		var rejected int64
+		err := ExportSplitting(t.Context(), to, Source{}, items)
+		if r, is := errors.AsType[*Rejected](err); is {
+			rejected = r.Items
+		} else if err != nil {
+			rejected = -1
+		}
+		got := ""
+		for len(stored) > 0 {
+			got += <-stored
+		}
+		if got != c.stored || rejected != c.rejected {
+			t.Errorf("%s with %d: stored %q, error %v; want %q and %d rejected", c.items, c.status, got, err, c.stored, c.rejected)
 		}
 	}
 }

@@ -46,6 +46,17 @@ func (e *Error) Final() bool {
 	return false
 }
 
+// Divisible reports whether one item can be the cause, so that the store may accept the others without it. After an error that is
+// not final, that is worth trying only when the retries are used up: a firewall responds to one item with 403, and a parser with
+// 500, but so does a store that accepts nothing at the moment.
+func (e *Error) Divisible() bool {
+	switch e.Status {
+	case http.StatusBadRequest, http.StatusForbidden, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity, http.StatusInternalServerError:
+		return true
+	}
+	return false
+}
+
 // Target is a store's URL, and how to reach it.
 type Target struct {
 	Transport http.RoundTripper

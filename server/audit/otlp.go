@@ -104,7 +104,7 @@ func (e *exporter) send(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = otlp.Export(ctx, otlp.Target{Transport: e.transport, URL: e.url, Header: header, Timeout: exportTimeout},
+	err = otlp.ExportSplitting(ctx, otlp.Target{Transport: e.transport, URL: e.url, Header: header, Timeout: exportTimeout},
 		otlp.NewSource(map[string]string{"service.name": "muster", "service.instance.id": e.cfg.ServerID}, "muster.audit"), e.batch)
 	lost := int64(e.records)
 	if rejected, is := errors.AsType[*otlp.Rejected](err); is {

@@ -97,3 +97,25 @@ func TestExporter_DropsRejectedRecordsAndObeysRetryAfter(t *testing.T) {
 		t.Errorf("%d requests, %d records kept; want 3 and 2, and both causes in:\n%s", requests.Load(), kept, &said)
 	}
 }
+
+func TestExporter_KeepsTheNeighboursOfARefusedRecord(t *testing.T) {
+	var stored atomic.Int32
+	collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		if strings.Contains(string(body), "poison") {
+			w.WriteHeader(http.StatusRequestEntityTooLarge)
+			return
+		}
+		stored.Add(int32(strings.Count(string(body), `"neighbour"`)))
+	}))
+	defer collector.Close()
+	e, err := newExporter(Config{OTLP: collector.URL, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	e.add([]*musterv1.AuditRecord{{Author: "neighbour"}, {Author: "poison"}, {Author: "neighbour"}})
+	e.flush(t.Context())
+	if stored.Load() != 2 || e.records != 0 {
+		t.Errorf("%d records were stored and %d kept, want 2 and 0", stored.Load(), e.records)
+	}
+}
