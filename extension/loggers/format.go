@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/musterhq/muster/wire"
 )
@@ -105,7 +106,10 @@ func (v *view) addDefaults(entry object) {
 	if _, query, has := strings.Cut(uri, "?"); has {
 		parameters, _ := url.ParseQuery(query) // what is well-formed counts
 		for name, values := range parameters {
-			request.Query[name] = oneOrAll(values)
+			// JSON would write two such names alike, and strict parsers refuse a repeated name.
+			if utf8.ValidString(name) {
+				request.Query[name] = oneOrAll(values)
+			}
 		}
 	}
 	entry["request"] = request

@@ -72,13 +72,15 @@ func (p *poster) send(ctx context.Context, batch []entry) (err error) {
 		}
 		response, responded := errors.AsType[*otlp.Error](err)
 		if responded && response.Final() {
-			return &partial{error: err, refused: len(batch), tooLarge: response.Status == http.StatusRequestEntityTooLarge}
+			return &partial{error: err, refused: len(batch), divisible: response.Divisible()}
 		}
 		if responded && response.RetryAfter > 0 {
 			err = &partial{error: err, again: batch, wait: response.RetryAfter}
 			if response.Status == http.StatusTooManyRequests { // limits apply to the client, not to a node
 				return err
 			}
+		} else if responded && response.Divisible() {
+			err = &partial{error: err, again: batch, divisible: true}
 		}
 		p.transport.CloseIdleConnections() // they may be dead too, or the name may have a new address
 		next := (at + 1) % int64(len(p.targets))

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/musterhq/muster/extension/internal/outbound"
 	"github.com/musterhq/muster/internal/names"
@@ -45,6 +46,8 @@ type kafkaLogger struct {
 	once   sync.Once
 	client *kgo.Client
 	err    error
+	// producing has a unit for each message in the client.
+	producing *semaphore.Weighted
 	// connectErr is the outcome of the last attempt to connect and log in.
 	connectErr atomic.Pointer[error]
 }
@@ -62,7 +65,7 @@ func (l *kafkaLogin) mechanism() sasl.Mechanism {
 }
 
 func (c *kafkaLogger) open(in surroundings) store {
-	c.names = in.names
+	c.names, c.producing = in.names, semaphore.NewWeighted(kafkaMessages)
 	s := store{close: c.close, timeout: duration(c.Timeout, time.Second), senders: parallelBatches, batchBytes: batchBytes}
 	s.hosts, s.place = c.seeds(), fmt.Sprint(c.Topic, " ", c.Format, " ", c.Size == 1)
 	seed := cmp.Or(s.hosts...)
@@ -82,8 +85,12 @@ func (c *kafkaLogger) open(in surroundings) store {
 	return s
 }
 
-// kafkaDialTimeout is the default of the client's own dialer.
-const kafkaDialTimeout = 10 * time.Second
+const (
+	// kafkaDialTimeout is the default of the client's own dialer.
+	kafkaDialTimeout = 10 * time.Second
+	// kafkaMessages bounds the messages in the client, including those whose senders have timed out.
+	kafkaMessages = 4 * parallelBatches
+)
 
 func (c *kafkaLogger) options() []kgo.Opt {
 	acks := kgo.LeaderAck()
@@ -94,7 +101,7 @@ func (c *kafkaLogger) options() []kgo.Opt {
 	options := []kgo.Opt{
 		kgo.ClientID("muster"), kgo.AllowAutoTopicCreation(), kgo.RequiredAcks(acks), kgo.DisableClientMetrics(),
 		// The queue batches and retries. An idempotent producer could not give a message up.
-		kgo.DisableIdempotentWrite(), kgo.ProducerLinger(0), kgo.MaxBufferedRecords(4 * parallelBatches),
+		kgo.DisableIdempotentWrite(), kgo.ProducerLinger(0),
 		kgo.ProduceRequestTimeout(timeout), kgo.RecordDeliveryTimeout(timeout), kgo.MetadataMinAge(time.Second),
 		kgo.ProducerBatchMaxBytes(16 << 20), // the broker's limit counts
 		// As in APISIX. Azure Event Hubs rejects the client's default, snappy.
@@ -141,24 +148,17 @@ func (c *kafkaLogger) send(ctx context.Context, batch []entry) error {
 	if c.err != nil {
 		return c.err
 	}
-	message := &kgo.Record{Topic: c.Topic, Value: c.array(batch)}
-	if c.Key != "" {
-		message.Key = []byte(c.Key)
-	}
-	// ProduceSync would wait beyond ctx for a broker that hangs.
-	done := make(chan error, 1)
-	c.client.Produce(ctx, message, func(_ *kgo.Record, err error) { done <- err })
-	var err error
-	select {
-	case err = <-done:
-	case <-ctx.Done():
-		err = ctx.Err()
+	value := c.array(batch)
+	err := c.produce(ctx, value, 1)
+	if blamesContent(err) {
+		// The client joins the messages that wait for a partition, and the broker limits and refuses them together.
+		err = c.produce(ctx, value, kafkaMessages)
 	}
 	switch cause := c.connectErr.Load(); {
 	case err == nil:
-	case errors.Is(err, kerr.MessageTooLarge), errors.Is(err, kerr.RecordListTooLarge):
-		return &partial{error: err, refused: len(batch), tooLarge: true}
-	case errors.Is(err, kerr.InvalidRecord), errors.Is(err, kerr.InvalidTopicException), errors.Is(err, kerr.InvalidTimestamp):
+	case blamesContent(err):
+		return &partial{error: err, refused: len(batch), divisible: true}
+	case errors.Is(err, kerr.InvalidTopicException), errors.Is(err, kerr.InvalidTimestamp):
 		return &partial{error: err, refused: len(batch)}
 	case errors.Is(err, kerr.UnknownTopicID): // the topic was made anew, and the client would keep its old id
 		c.client.PurgeTopicsFromProducing(c.Topic)
@@ -166,6 +166,34 @@ func (c *kafkaLogger) send(ctx context.Context, batch []entry) error {
 		return fmt.Errorf("%w; last connection: %w", err, *cause)
 	}
 	return err
+}
+
+// produce sends a message, which holds units of producing until the client is done with it. With all units it is sent alone.
+func (c *kafkaLogger) produce(ctx context.Context, value []byte, units int64) error {
+	if err := c.producing.Acquire(ctx, units); err != nil {
+		return err
+	}
+	message := &kgo.Record{Topic: c.Topic, Value: value}
+	if c.Key != "" {
+		message.Key = []byte(c.Key)
+	}
+	// ProduceSync would wait beyond ctx for a broker that hangs.
+	done := make(chan error, 1)
+	c.client.Produce(ctx, message, func(_ *kgo.Record, err error) {
+		c.producing.Release(units)
+		done <- err
+	})
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// blamesContent reports whether a broker has refused messages for their size or content.
+func blamesContent(err error) bool {
+	return errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.RecordListTooLarge) || errors.Is(err, kerr.InvalidRecord)
 }
 
 func (c *kafkaLogger) close() {

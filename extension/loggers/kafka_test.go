@@ -1,7 +1,9 @@
 package loggers
 
 import (
+	"bytes"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"net"
 	"os"
@@ -82,16 +84,57 @@ func TestKafka_FollowsTheLeaderAndTellsErrorsApart(t *testing.T) {
 	}
 	r.logs(t, counts{sent: 4}, "/c", "/d")
 
-	fail := func(err *kerr.Error) {
-		cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Topic: "requests", Partitions: []int32{0}, Err: err})
+	fail := func(err *kerr.Error, requests int) {
+		cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Topic: "requests", Partitions: []int32{0}, Err: err, Count: requests})
 	}
-	fail(kerr.InvalidRecord)
+	fail(kerr.InvalidRecord, 6) // the batch and each entry, twice
 	r.logs(t, counts{sent: 4, failed: 2}, "/never", "/never")
 	r.failing(t, "INVALID_RECORD")
-	fail(kerr.MessageTooLarge)
+	fail(kerr.MessageTooLarge, 2)
 	r.logs(t, counts{sent: 6, failed: 2}, "/e", "/f")
-	fail(kerr.TopicAuthorizationFailed)
+	fail(kerr.TopicAuthorizationFailed, 1)
 	r.logs(t, counts{sent: 8, failed: 2}, "/g", "/h")
+}
+
+// The client joins the messages that wait while a request is on its way, and the broker refuses them together.
+func TestKafka_BlamesAMessageOnlyIfItIsRefusedAlone(t *testing.T) {
+	for name, c := range map[string]struct{ good, bad string }{
+		"too large": {strings.Repeat("/a", 1000), strings.Repeat("/b", 3000)},
+		"invalid":   {"/a", "/poison"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster, port := oneBroker(t, kfake.BrokerConfigs(map[string]string{"message.max.bytes": "3000"}))
+			cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: kerr.InvalidRecord, Count: -1, When: func(r kmsg.Request) bool {
+				return bytes.Contains(bytes.Join(produced(r), nil), []byte("/poison"))
+			}})
+			r := start(t, "kafka-logger", `"broker_list": {"127.0.0.1": %s}, "kafka_topic": "requests"`, port)
+			r.logs(t, counts{sent: 48, failed: 1}, slices.Insert(slices.Repeat([]string{c.good}, 48), 5, c.bad)...)
+		})
+	}
+}
+
+func oneBroker(t *testing.T, options ...kfake.Opt) (cluster *kfake.Cluster, port string) {
+	t.Helper()
+	cluster, err := kfake.NewCluster(append(options, kfake.NumBrokers(1), kfake.SeedTopics(1, "requests"))...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(cluster.Close)
+	_, port, _ = net.SplitHostPort(cluster.ListenAddrs()[0])
+	return cluster, port
+}
+
+// produced returns the values of the messages in a request for one partition.
+func produced(r kmsg.Request) (values [][]byte) {
+	var batch kmsg.RecordBatch
+	_ = batch.ReadFrom(r.(*kmsg.ProduceRequest).Topics[0].Partitions[0].Records)
+	for rest := batch.Records; len(rest) > 0; {
+		length, n := binary.Varint(rest)
+		var record kmsg.Record
+		_ = record.ReadFrom(rest[:n+int(length)])
+		values, rest = append(values, record.Value), rest[n+int(length):]
+	}
+	return values
 }
 
 // consume reads the topic up to a message, each as key=value.

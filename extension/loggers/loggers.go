@@ -163,7 +163,7 @@ func (l *logger) write(id string, r *Record, defaults metadata) {
 	if l.ResponseBody && v.meets(l.ResponseIf) {
 		v.responseBody = r.Response.text(l.ResponseBytes)
 	}
-	e, to := entry{time: r.Start, owner: id}, &l.queue.to
+	e, to := entry{start: r.Start, end: r.Start.Add(r.Duration), owner: id}, &l.queue.to
 	if to.head != nil {
 		e.head = to.head(v)
 	}

@@ -28,7 +28,7 @@ func (c *lokiLogger) open(in surroundings) store {
 	s.head = func(v *view) string {
 		labels := object{}
 		for name, value := range c.Labels {
-			put(labels, name, v.expand(value))
+			put(labels, name, lokiLabelValue(v.expand(value)))
 		}
 		if len(labels) == 0 { // Loki would refuse the batch
 			labels["job"] = "apisix"
@@ -38,11 +38,23 @@ func (c *lokiLogger) open(in surroundings) store {
 	return s
 }
 
-// lokiPush sends a batch. Loki stores the valid entries even if it responds with 400.
+// lokiMaxLabelValue is the default of Loki's max_label_value_length.
+const lokiMaxLabelValue = 2048
+
+// lokiLabelValue returns a value that Loki accepts. Its parser of labels refuses a whole batch for U+FFFD, which is also what
+// JSON makes of invalid UTF-8.
+func lokiLabelValue(text string) string {
+	text = strings.ReplaceAll(strings.ToValidUTF8(text, "?"), "\uFFFD", "?")
+	return prefix(text, lokiMaxLabelValue)
+}
+
+// lokiPush sends a batch. If Loki responds with 400 and says which entries it has refused, it has stored the others.
 func lokiPush(ctx context.Context, to otlp.Target, batch []entry) error {
 	_, err := to.Post(ctx, "application/json", lokiStreams(batch))
 	if response, is := errors.AsType[*otlp.Error](err); is && response.Status == http.StatusBadRequest {
-		return &partial{error: err, refused: lokiRefused(response.Body, batch)}
+		if refused := lokiRefused(response.Body, batch); refused > 0 {
+			return &partial{error: err, refused: refused}
+		}
 	}
 	return err
 }
@@ -55,7 +67,7 @@ var (
 // lokiMaxLine is the default of Loki's max_line_size.
 const lokiMaxLine = 256 << 10
 
-// lokiRefused returns how many entries a message is about: all, unless it says otherwise.
+// lokiRefused returns how many entries a message is about, 0 if it does not say.
 func lokiRefused(message []byte, batch []entry) (n int) {
 	for _, m := range lokiIgnored.FindAllSubmatch(message, -1) { // one for each stream
 		ignored, _ := strconv.Atoi(string(m[1])) // digits
@@ -72,10 +84,7 @@ func lokiRefused(message []byte, batch []entry) (n int) {
 			}
 		}
 	}
-	if n == 0 || n > len(batch) {
-		return len(batch)
-	}
-	return n
+	return min(n, len(batch))
 }
 
 func withPath(addrs []string, path string) []string {
@@ -86,7 +95,8 @@ func withPath(addrs []string, path string) []string {
 	return urls
 }
 
-// lokiStreams writes a stream for each set of labels.
+// lokiStreams writes a stream for each set of labels. An entry has the time of its request's end, because Loki refuses
+// one that is an hour older than the newest of its stream.
 func lokiStreams(batch []entry) []byte {
 	type stream struct {
 		Labels json.RawMessage `json:"stream"`
@@ -100,7 +110,7 @@ func lokiStreams(batch []entry) []byte {
 			s = &stream{Labels: json.RawMessage(e.head)}
 			byLabels[e.head], streams = s, append(streams, s)
 		}
-		s.Values = append(s.Values, [2]string{strconv.FormatInt(e.time.UnixNano(), 10), string(e.text)})
+		s.Values = append(s.Values, [2]string{strconv.FormatInt(e.end.UnixNano(), 10), string(e.text)})
 	}
 	return encode(object{"streams": streams})
 }

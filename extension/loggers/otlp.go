@@ -25,7 +25,7 @@ func (c *otlpLogger) open(in surroundings) store {
 		var records []byte
 		for _, e := range batch {
 			records = otlp.Append(records, &logsv1.LogRecord{
-				TimeUnixNano: uint64(e.time.UnixNano()), SeverityNumber: logsv1.SeverityNumber_SEVERITY_NUMBER_INFO, Body: otlp.Value(decode(e.text)),
+				TimeUnixNano: uint64(e.start.UnixNano()), SeverityNumber: logsv1.SeverityNumber_SEVERITY_NUMBER_INFO, Body: otlp.Value(decode(e.text)),
 			})
 		}
 		err := otlp.Export(ctx, to, source, records)

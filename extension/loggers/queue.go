@@ -39,7 +39,7 @@ const (
 
 // entry is a formatted record.
 type entry struct {
-	time time.Time
+	start, end time.Time // of the request
 	// owner is the ID of the configuration that logged it.
 	owner string
 	// head is what the store needs beside the text: Loki's labels, Elasticsearch's action, the
@@ -78,8 +78,8 @@ type partial struct {
 	refused int     // never will be
 	// wait is how long the store wants no batches.
 	wait time.Duration
-	// tooLarge says that the batch was refused for its size, so its halves may be taken.
-	tooLarge bool
+	// divisible says that one entry, or the batch's size, may have made the store refuse all of it.
+	divisible bool
 }
 
 func (p *partial) Unwrap() error { return p.error }
@@ -238,9 +238,9 @@ func (q *queue) next() (b batch, more bool) {
 
 // deliver sends a batch until the store has it or the retries are used up.
 func (q *queue) deliver(b batch) {
-	left := q.handOver(q.try(b.entries))
+	left := q.handOver(q.try(b.entries, q.Retries == 0))
 	for retry := 0; len(left) > 0 && retry < q.Retries && sleep.For(q.ctx, max(duration(q.Delay, time.Second), 10*time.Millisecond)); retry++ {
-		left = q.handOver(q.try(left))
+		left = q.handOver(q.try(left, retry == q.Retries-1))
 	}
 	q.failed.Add(float64(len(left)))
 	q.mu.Lock()
@@ -248,8 +248,9 @@ func (q *queue) deliver(b batch) {
 	q.account(-len(b.entries), -b.bytes)
 }
 
-// try sends entries once, and returns those that are worth another try.
-func (q *queue) try(entries []entry) []entry {
+// try sends entries once, and returns those that are worth another try. last says that none follows.
+// If a batch would be lost and one entry may be the cause, try sends its halves, and so on down to single entries.
+func (q *queue) try(entries []entry, last bool) []entry {
 	q.mu.Lock()
 	wait := time.Until(q.notBefore)
 	q.mu.Unlock()
@@ -263,8 +264,8 @@ func (q *queue) try(entries []entry) []entry {
 	if err != nil && !errors.As(err, &rest) {
 		rest.again = entries
 	}
-	if half := len(entries) / 2; rest.tooLarge && half > 0 {
-		return slices.Concat(q.try(entries[:half]), q.try(entries[half:]))
+	if half := len(entries) / 2; half > 0 && rest.divisible && (last || rest.refused > 0) {
+		return slices.Concat(q.try(entries[:half], last), q.try(entries[half:], last))
 	}
 	if rest.wait > 0 {
 		q.mu.Lock()

@@ -33,10 +33,9 @@ func shorten(text []byte, limit int) []byte {
 
 // truncate limits strings and names to n bytes, and lists and objects to n/4 members.
 func truncate(value any, n int) any {
-	prefix := func(s string) string { return strings.ToValidUTF8(s[:min(len(s), n)], "") }
 	switch value := value.(type) {
 	case string:
-		return prefix(value)
+		return prefix(value, n)
 	case []any:
 		value = value[:min(len(value), n/4)]
 		for i := range value {
@@ -46,9 +45,12 @@ func truncate(value any, n int) any {
 	case object:
 		out := object{}
 		for _, name := range slices.Sorted(maps.Keys(value))[:min(len(value), n/4)] {
-			out[prefix(name)] = truncate(value[name], n)
+			out[prefix(name, n)] = truncate(value[name], n)
 		}
 		return out
 	}
 	return value
 }
+
+// prefix returns the whole characters in the first n bytes of a text.
+func prefix(text string, n int) string { return strings.ToValidUTF8(text[:min(len(text), n)], "") }

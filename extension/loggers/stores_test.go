@@ -44,7 +44,12 @@ func start(t *testing.T, plugin, fields string, args ...any) *running {
 	if err := r.host.Configure(plugin, "route/a", []byte(r.text)); err != nil {
 		t.Fatal(err)
 	}
-	r.logger = r.host.Get(plugin, "route/a").(*logger)
+	switch configured := r.host.Get(plugin, "route/a").(type) {
+	case *logger:
+		r.logger = configured
+	case *zipkin:
+		r.logger = configured.logger
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var host sync.WaitGroup
 	host.Go(func() { r.host.Run(ctx) })

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"regexp"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/musterhq/muster/extension"
@@ -58,13 +59,24 @@ var b3 = regexp.MustCompile(`^((?:[0-9a-f]{16}){1,2})-([0-9a-f]{16})(?:-([01d])|
 func takeTrace(h http.Header) (trace, parent, decision string) {
 	decision = cmp.Or(h.Get("B3"), h.Get("X-B3-Sampled"))
 	if m := b3.FindStringSubmatch(cmp.Or(h.Get("B3"), h.Get("X-B3-Traceid")+"-"+h.Get("X-B3-Spanid"))); m != nil {
-		trace, parent, decision = m[1], m[2], cmp.Or(m[3], decision)
+		decision = cmp.Or(m[3], decision)
+		if trace = nonzero(m[1]); trace != "" {
+			parent = nonzero(m[2])
+		}
 	}
 	if h.Get("X-B3-Flags") == "1" {
 		decision = "d"
 	}
 	h.Del("B3")
 	return trace, parent, decision
+}
+
+// nonzero returns "" for an id of zeros. Tracers that are switched off send those, and Zipkin refuses a whole list for one.
+func nonzero(id string) string {
+	if strings.Trim(id, "0") == "" {
+		return ""
+	}
+	return id
 }
 
 func (z *zipkin) samples(decision string) bool {
@@ -99,7 +111,7 @@ func (z *zipkin) Request(_ context.Context, r *extension.Request) *extension.Res
 		proxy := s
 		proxy.ID, proxy.Parent, proxy.Name, proxy.Kind = call, s.ID, "apisix.proxy", "CLIENT"
 		both, _ := json.Marshal([]span{s, proxy}) // texts and numbers
-		z.queue.add(entry{time: start, text: both[1 : len(both)-1]}, defaultPending)
+		z.queue.add(entry{text: both[1 : len(both)-1]}, defaultPending)
 	})
 	return nil
 }

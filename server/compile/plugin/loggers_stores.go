@@ -185,10 +185,10 @@ func elasticsearchLogger() Plugin {
 The index may be a data stream. The default entry includes @timestamp, which data streams require. It is also
 added to a log_format if the index is named logs-*-*; for other data streams, put it in the format.
 
-Only the entries of a batch that the store was too busy to accept are retried. Entries that it rejects count
-as dropped. In the default entry, clients control the field names under request.headers and
-request.querystring, and may send names that the index rejects. Map those two as flattened (flat_object in
-OpenSearch), or set a log_format.`,
+Only the entries of a batch that the store was too busy to accept are retried. In the default entry, clients
+control the field names under request.headers and request.querystring, and may send names that conflict in the
+index. So a rejected default entry is sent once more without those two and response.headers. To keep them in
+every entry, map them as flattened (flat_object in OpenSearch). Other rejected entries count as dropped.`,
 		Example: `
 global_rules:
   elasticsearch-logger:
