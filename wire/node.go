@@ -1,6 +1,10 @@
 package wire
 
-import "google.golang.org/protobuf/types/known/structpb"
+import (
+	"strings"
+
+	"google.golang.org/protobuf/types/known/structpb"
+)
 
 // RelayAgent is the user agent name of relays and agents.
 const RelayAgent = "muster-relay"
@@ -64,7 +68,17 @@ const (
 	// CalloutPrefix begins the names of the clusters for URLs that plugins have data planes call. The URL's
 	// scheme and host follow.
 	CalloutPrefix = "callout/"
+	// CollectorPrefix replaces CalloutPrefix in the names of the clusters that get spans and access logs by OTLP.
+	CollectorPrefix = CalloutPrefix + "otlp/"
 )
+
+// CutCallout returns the name of a cluster without its CalloutPrefix or CollectorPrefix, and whether it has one.
+func CutCallout(cluster string) (string, bool) {
+	if origin, found := strings.CutPrefix(cluster, CollectorPrefix); found {
+		return origin, true
+	}
+	return strings.CutPrefix(cluster, CalloutPrefix)
+}
 
 // SharedFilters is the name of the only filter in a chain that has the filters of the chain before it.
 // Servers, relays and agents replace it for Envoys. Gateways and caches know it by its text.

@@ -141,7 +141,7 @@ func routeURI(x *exchange) string {
 var traceparent = regexp.MustCompile(`^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})$`)
 
 // startSpan begins the request's span where its route, or else all, has one. Like Envoy it leaves
-// requests alone whose traceparent is malformed.
+// requests alone whose traceparent is malformed, or has an id of zeros.
 func (x *exchange) startSpan(all *structpb.Struct) {
 	how := x.route.metadata[wire.TraceMetadata]
 	if how == nil {
@@ -162,7 +162,10 @@ func (x *exchange) startSpan(all *structpb.Struct) {
 		}
 		_, _ = hex.Decode(s.trace[:], []byte(m[2])) // the expression made sure
 		_, _ = hex.Decode(s.parent[:], []byte(m[3]))
-		s.child, s.state = true, strings.Join(x.in.Header["Tracestate"], ",")
+		if s.trace == [16]byte{} || s.parent == [8]byte{} {
+			return
+		}
+		s.child, s.state = true, strings.ToValidUTF8(strings.Join(x.in.Header["Tracestate"], ","), "\uFFFD")
 		if how.GetFields()[wire.TraceParent] != nil {
 			s.sampled = strings.Contains("13579bdf", m[4][1:])
 		}

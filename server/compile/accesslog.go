@@ -160,7 +160,7 @@ func collector(settings *musterv1.Settings) []plugin.Part {
 	if err != nil || endpoint.Host == "" {
 		return nil
 	}
-	return []plugin.Part{plugin.Callout(endpoint, plugin.Trust{Verify: true, CA: settings.GetAccessLog().GetOtlpCa()})}
+	return []plugin.Part{plugin.Collector(endpoint, plugin.Trust{Verify: true, CA: settings.GetAccessLog().GetOtlpCa()})}
 }
 
 // otlpLogger sends the fields of the access log as attributes.

@@ -4,7 +4,13 @@ import (
 	"strings"
 	"time"
 
+	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
+	luav3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/lua/v3"
+	codecv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/upstream_codec/v3"
+	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
+	httpv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/upstreams/http/v3"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -37,6 +43,23 @@ func (t *txn) callouts() {
 			t.put(r)
 		}
 	}
+}
+
+// CollectorForEnvoy returns the form that Envoys get of a cluster whose name has [wire.CollectorPrefix]. Envoy copies a client's
+// headers into spans and log records as they are, and a strict collector refuses the whole request if one is not UTF-8. Envoy has no
+// setting for that, so an upstream filter repairs the request.
+func CollectorForEnvoy(body []byte) []byte {
+	cluster, options := &clusterv3.Cluster{}, &httpv3.HttpProtocolOptions{}
+	if proto.Unmarshal(body, cluster) != nil || cluster.GetTypedExtensionProtocolOptions()[httpOptions].UnmarshalTo(options) != nil {
+		return body // a raw resource
+	}
+	script := &luav3.Lua{DefaultSourceCode: inline(plugin.CollectorScript)}
+	options.HttpFilters = []*hcmv3.HttpFilter{
+		{Name: "muster.collector", ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: packed(script)}},
+		{Name: "envoy.filters.http.upstream_codec", ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: packed(&codecv3.UpstreamCodec{})}},
+	}
+	cluster.TypedExtensionProtocolOptions[httpOptions] = packed(options)
+	return marshal(cluster)
 }
 
 // filterSecrets compiles the secrets that filters discover.

@@ -85,7 +85,7 @@ func (t *txn) traceCollector(key resource.Key, metadata *structpb.Struct) []plug
 		return nil
 	}
 	if c := t.plugins.TraceCollector(metadata); c != nil {
-		return []plugin.Part{plugin.Callout(c.URL, c.Trust)}
+		return []plugin.Part{plugin.Collector(c.URL, c.Trust)}
 	}
 	return nil
 }
@@ -99,7 +99,7 @@ func tracer(c *plugin.TraceCollector) *tracev3.OpenTelemetryConfig {
 		HttpService: &corev3.HttpService{
 			HttpUri: &corev3.HttpUri{
 				Uri: c.URL.String(), Timeout: durationpb.New(c.Timeout),
-				HttpUpstreamType: &corev3.HttpUri_Cluster{Cluster: plugin.Callout(c.URL, c.Trust).Name},
+				HttpUpstreamType: &corev3.HttpUri_Cluster{Cluster: plugin.Collector(c.URL, c.Trust).Name},
 			},
 			RequestHeadersToAdd: headers,
 		},

@@ -332,6 +332,9 @@ func (s *Snapshot) Set(typeURL string, view View) *Set {
 		return set.forEnvoy(view)
 	case typeURL == wire.VirtualHostType && view.Envoy && view.Client == compile.ViewDelta:
 		return set.withIndexedRoutes()
+	case typeURL == wire.ClusterType && view.Envoy:
+		view.Envoy = false
+		return s.Set(typeURL, view).withEnvoysCollectors()
 	case typeURL == wire.ClusterType && view.Roots != "":
 		return set.withRoots(view.Roots)
 	case typeURL == wire.ListenerType && view.Envoy:

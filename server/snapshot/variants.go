@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"bytes"
+	"cmp"
 	"iter"
 	"sync"
 
@@ -22,7 +23,7 @@ const maxVariants = 64
 // elsewhere, have other files, or do not use ADS.
 type variants struct {
 	mu   sync.Mutex
-	sets map[any]*Set // by compile.ListenOptions, compile.Sources, agentVariant, envoyVariant, httpsVariant, indexedVariant, limitsVariant, markedVariant, trafficVariant and file of roots
+	sets map[any]*Set // by compile.ListenOptions, compile.Sources, agentVariant, collectorsVariant, envoyVariant, httpsVariant, indexedVariant, limitsVariant, markedVariant, trafficVariant and file of roots
 	// newest is the result of Set.Newest; nil before the first call.
 	newest []*Resource
 	// crossings are results of Set.crossing.
@@ -70,6 +71,22 @@ func (t *Set) withRoots(roots string) *Set {
 			}
 			return body, r.Rev
 		})
+	})
+}
+
+// collectorsVariant is the key of the result of withEnvoysCollectors.
+type collectorsVariant struct{}
+
+// withEnvoysCollectors returns the set of clusters for Envoys. It shares all but the collectors' clusters with t.
+func (t *Set) withEnvoysCollectors() *Set {
+	return t.variants.get(collectorsVariant{}, func() *Set {
+		e := t.edit(t.version)
+		for r := range t.Under(wire.CollectorPrefix) {
+			e.forget(r)
+			e.index(newResource(r.TypeURL, r.Name, "", wire.NewVersion(t.version.Epoch, r.Rev), compile.CollectorForEnvoy(r.Body), r.Origins, r.view), r.Rev)
+			e.dirty = true
+		}
+		return cmp.Or(e.commit(t), t)
 	})
 }
 

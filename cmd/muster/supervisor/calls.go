@@ -43,7 +43,7 @@ func (o outcomes) add(to callee, name, value, failed, succeeded string) {
 
 // addNode adds a line of /clusters, if its cluster is that of a plugin's URL.
 func (o outcomes) addNode(cluster string, line []byte) {
-	if origin, found := strings.CutPrefix(cluster, wire.CalloutPrefix); found {
+	if origin, found := wire.CutCallout(cluster); found {
 		at := bytes.LastIndex(line, []byte("::"))
 		o.add(callee{"envoy-call", origin}, string(line[:max(at, 0)]), string(bytes.TrimPrefix(line[max(at, 0):], []byte("::"))), "::rq_error", "::rq_success")
 	}

@@ -2,6 +2,7 @@ package plugin
 
 import (
 	"crypto/sha256"
+	_ "embed" // the script
 	"fmt"
 	"net/url"
 	"strconv"
@@ -26,14 +27,23 @@ const (
 // callout has a cluster for a URL, which parseURL has taken, and returns its name.
 // All plugins that ask the same server share it.
 func (o *Output) callout(u *url.URL, trust Trust) string {
-	part := Callout(u, trust)
+	part := calloutPart(CalloutPrefix, u, trust)
 	o.add(part)
 	return part.Name
 }
 
-// Callout is the part of an object that has data planes ask a URL. Its name is the cluster's, and its Config the CA.
-func Callout(u *url.URL, trust Trust) Part {
-	name := CalloutPrefix + u.Scheme + "://" + strings.ToLower(u.Host)
+// Collector is the part of an object that has data planes send OTLP to a URL. Other plugins do not share its cluster, because
+// Envoys get that with [CollectorScript].
+func Collector(u *url.URL, trust Trust) Part { return calloutPart(wire.CollectorPrefix, u, trust) }
+
+// CollectorScript makes the strings in Envoy's OTLP requests valid UTF-8.
+//
+//go:embed envoy/collector.lua
+var CollectorScript string
+
+// calloutPart is the part of an object that has data planes ask a URL. Its name is the cluster's, and its Config the CA.
+func calloutPart(prefix string, u *url.URL, trust Trust) Part {
+	name := prefix + u.Scheme + "://" + strings.ToLower(u.Host)
 	switch {
 	case u.Scheme != "https":
 	case !trust.Verify:
@@ -47,7 +57,8 @@ func Callout(u *url.URL, trust Trust) Part {
 
 // CalloutUpstream is where a cluster for URLs leads, by its name and the CA of its part.
 func CalloutUpstream(cluster, ca string) *musterv1.Upstream {
-	origin, insecure := strings.CutSuffix(strings.TrimPrefix(cluster, CalloutPrefix), unverified)
+	origin, _ := wire.CutCallout(cluster)
+	origin, insecure := strings.CutSuffix(origin, unverified)
 	u, _ := url.Parse(origin) // callout wrote it
 	port, _ := strconv.Atoi(u.Port())
 	return &musterv1.Upstream{
