@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"io"
 	"log/slog"
+	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -100,5 +102,27 @@ func TestRecordFormat_IsOTLP(t *testing.T) {
 	got := &logsv1.ScopeLogs{}
 	if err := proto.Unmarshal(records.appendLine(nil, x), got); err != nil || !proto.Equal(got, want) {
 		t.Errorf("got %v, %v; want %v", got, err, want)
+	}
+}
+
+func TestCollector_KeepsTheNeighboursOfARefusedRecord(t *testing.T) {
+	var stored atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		if bytes.Contains(body, []byte("poison")) {
+			w.WriteHeader(http.StatusRequestEntityTooLarge)
+			return
+		}
+		stored.Add(int64(bytes.Count(body, []byte("neighbour"))))
+	}))
+	defer server.Close()
+	l := newLab(t, edsCluster("collector", server.Listener.Addr().String())...)
+	var records []byte
+	for _, text := range []string{"neighbour", "poison", "neighbour"} {
+		records = otlp.Append(records, &logsv1.LogRecord{Body: otlp.Value(text)})
+	}
+	_, err := collector{gw: l.gw, url: server.URL, cluster: "collector", timeout: time.Minute}.Write(records)
+	if err == nil || stored.Load() != 2 {
+		t.Errorf("%d records were stored, with the error %v; want 2, and an error for the third", stored.Load(), err)
 	}
 }
