@@ -4,7 +4,12 @@ import (
 	"strings"
 	"time"
 
+	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
+	luav3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/lua/v3"
+	codecv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/http/upstream_codec/v3"
+	hcmv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/http_connection_manager/v3"
 	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
+	httpv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/upstreams/http/v3"
 
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
@@ -37,6 +42,22 @@ func (t *txn) callouts() {
 			t.put(r)
 		}
 	}
+}
+
+// repairExports completes a cluster whose name has [wire.CollectorPrefix] for Envoys. Envoy copies a client's
+// headers into spans and log records as they are, and a strict collector refuses the whole request if one is not UTF-8. Envoy has no
+// setting for that, so an upstream filter repairs the request.
+func repairExports(cluster *clusterv3.Cluster) {
+	options := &httpv3.HttpProtocolOptions{}
+	if cluster.GetTypedExtensionProtocolOptions()[httpOptions].UnmarshalTo(options) != nil {
+		return // a raw resource
+	}
+	script := &luav3.Lua{DefaultSourceCode: inline(plugin.CollectorScript)}
+	options.HttpFilters = []*hcmv3.HttpFilter{
+		{Name: "muster.collector", ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: packed(script)}},
+		{Name: "envoy.filters.http.upstream_codec", ConfigType: &hcmv3.HttpFilter_TypedConfig{TypedConfig: packed(&codecv3.UpstreamCodec{})}},
+	}
+	cluster.TypedExtensionProtocolOptions[httpOptions] = packed(options)
 }
 
 // filterSecrets compiles the secrets that filters discover.

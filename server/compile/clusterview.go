@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+	"strings"
 
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
 	corev3 "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
@@ -14,11 +15,15 @@ import (
 
 	"github.com/musterhq/muster/internal/assignment"
 	"github.com/musterhq/muster/internal/probesocket"
+	"github.com/musterhq/muster/wire"
 )
 
-// ClusterForEnvoy returns a cluster with what Envoy needs to give each node its weight and its server name, and whether that differs from body.
+// viewedClusters has texts of which one is in each encoded cluster that [ClusterForEnvoy] changes. The others need not be decoded.
+var viewedClusters = [][]byte{[]byte(assignment.NodeRegion), []byte(probesocket.Folded), []byte(wire.CollectorPrefix)}
+
+// ClusterForEnvoy returns a cluster with what Envoy needs beyond the compiled form, and whether that differs from body.
 func ClusterForEnvoy(body []byte) ([]byte, bool) {
-	if !bytes.Contains(body, []byte(assignment.NodeRegion)) && !bytes.Contains(body, []byte(probesocket.Folded)) {
+	if !slices.ContainsFunc(viewedClusters, func(text []byte) bool { return bytes.Contains(body, text) }) {
 		return body, false
 	}
 	c := &clusterv3.Cluster{}
@@ -29,6 +34,9 @@ func ClusterForEnvoy(body []byte) ([]byte, bool) {
 	if nodes := c.GetLoadAssignment().GetEndpoints(); len(nodes) > 0 && !slices.ContainsFunc(nodes, other) {
 		weighNodes(c, nodes)
 		nameSockets(c, nodes)
+	}
+	if strings.HasPrefix(c.GetName(), wire.CollectorPrefix) {
+		repairExports(c)
 	}
 	return marshal(c), true
 }

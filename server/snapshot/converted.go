@@ -24,8 +24,8 @@ func (t *Set) withIndexedRoutes() *Set {
 	return t.convertedForEnvoy(&t.lineage.hosts, compile.VirtualHostForEnvoy)
 }
 
-// withEnvoysNodes returns the set of clusters for Envoys.
-func (t *Set) withEnvoysNodes() *Set {
+// withEnvoysClusters returns the set of clusters for Envoys.
+func (t *Set) withEnvoysClusters() *Set {
 	return t.convertedForEnvoy(&t.lineage.clusters, compile.ClusterForEnvoy)
 }
 

@@ -337,7 +337,7 @@ func (s *Snapshot) Set(typeURL string, view View) *Set {
 		view.Roots = ""
 		return s.Set(typeURL, view).withRoots(roots)
 	case typeURL == wire.ClusterType && view.Envoy:
-		return set.withEnvoysNodes()
+		return set.withEnvoysClusters()
 	case typeURL == wire.ListenerType && view.Envoy:
 		view.Envoy = false
 		return s.Set(typeURL, view).withHTTPS(httpsVariant{view.InternalTLS})
