@@ -18,18 +18,21 @@ func TestSet_OnlyEnvoysGetTheScriptOfCollectors(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	body, err := proto.Marshal(&clusterv3.Cluster{TypedExtensionProtocolOptions: map[string]*anypb.Any{string(options.MessageName()): options}})
-	if err != nil {
-		t.Fatal(err)
+	cluster := func(name string) Upsert {
+		body, err := proto.Marshal(&clusterv3.Cluster{Name: name, TypedExtensionProtocolOptions: map[string]*anypb.Any{string(options.MessageName()): options}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return put(clusters, name, string(body))
 	}
 	const collector, callout = wire.CollectorPrefix + "http://a", wire.CalloutPrefix + "http://a"
 	envoy := View{Envoy: true}
 
-	without := Empty("g", 1).Apply(wire.NewVersion(1, 1), []Upsert{put(clusters, callout, string(body))}, nil)
+	without := Empty("g", 1).Apply(wire.NewVersion(1, 1), []Upsert{cluster(callout)}, nil)
 	if without.Set(clusters, envoy) != without.Set(clusters, View{}) {
 		t.Error("a set without collectors has a variant")
 	}
-	with := without.Apply(wire.NewVersion(1, 2), []Upsert{put(clusters, collector, string(body))}, nil)
+	with := without.Apply(wire.NewVersion(1, 2), []Upsert{cluster(collector)}, nil)
 	for _, view := range []View{{}, envoy} {
 		for _, name := range []string{collector, callout} {
 			r, found := with.Set(clusters, view).Get(name)
