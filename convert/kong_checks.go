@@ -128,7 +128,7 @@ func (k *kong) probeConnection(up *musterv1.Upstream, active *value) {
 	switch verifies := verify.is(true); {
 	case isTLS(up.GetScheme()) && verifies != up.GetTls().GetVerify():
 		k.left(cmp.Or(verify, active), "probes verify certificates as the service's requests do, whatever https_verify_certificate says", "")
-	case !isTLS(up.GetScheme()) && !verifies: // only probes have TLS
+	case !isTLS(up.GetScheme()): // only probes have TLS
 		up.Tls = &musterv1.UpstreamTls{Verify: &verifies}
 	}
 	sni := active.get("https_sni")

@@ -3,7 +3,10 @@ package resource
 import (
 	"cmp"
 	"slices"
+	"strconv"
+	"strings"
 
+	"github.com/musterhq/muster/internal/discovery"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -23,10 +26,13 @@ func ProbeOf(u *musterv1.Upstream) Probe {
 	return Probe{TLS: UsesTLS(u) || active.GetType() == "https", HTTP2: u.GetScheme() == "grpc" || u.GetScheme() == "grpcs"}
 }
 
-// ProbesOtherPort reports whether an upstream's active check has a port on which no listed node takes requests.
+// ProbesOtherPort reports whether an upstream's active check has a port on which no node is known to take requests.
 func ProbesOtherPort(u *musterv1.Upstream) bool {
 	port := u.GetChecks().GetActive().GetPort()
-	return port != 0 && !slices.ContainsFunc(u.GetNodes(), func(n *musterv1.Node) bool { return cmp.Or(n.GetPort(), defaultPort(u)) == port })
+	if port == 0 || (u.GetDiscoveryType() == discovery.DNS && strings.HasSuffix(u.GetServiceName(), ":"+strconv.Itoa(int(port)))) {
+		return false
+	}
+	return !slices.ContainsFunc(u.GetNodes(), func(n *musterv1.Node) bool { return cmp.Or(n.GetPort(), defaultPort(u)) == port })
 }
 
 // defaultPort returns the port of an upstream's nodes that have none.

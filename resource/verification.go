@@ -20,10 +20,13 @@ func Verifies(tls *musterv1.UpstreamTls) bool {
 
 // HasServerName reports whether an upstream has a DNS name for its nodes outside its field tls.
 func HasServerName(u *musterv1.Upstream) bool {
-	return u.GetPassHost() == "rewrite" || slices.ContainsFunc(u.GetNodes(), func(n *musterv1.Node) bool {
-		_, err := netip.ParseAddr(strings.Trim(n.GetHost(), "[]"))
-		return err != nil
-	})
+	return u.GetPassHost() == "rewrite" || slices.ContainsFunc(u.GetNodes(), func(n *musterv1.Node) bool { return IsDNSName(n.GetHost()) })
+}
+
+// IsDNSName reports whether a host is a name, and no IP address.
+func IsDNSName(host string) bool {
+	_, notIP := netip.ParseAddr(strings.Trim(host, "[]"))
+	return host != "" && notIP != nil
 }
 
 // verification checks that an upstream says what its nodes must prove to requests and probes with TLS.
@@ -37,8 +40,13 @@ func (c *checker) verification(path string, u *musterv1.Upstream) {
 	case !hasNodes || named || chosen:
 	case UsesTLS(u):
 		c.add(joinPath(path, "tls"), CodeRequired, unknown, "set tls.sni to that name, or tls.verify to false to accept any certificate")
-	case probeHasTLS && ProbeVerifies(u) && active.GetHost() == "":
+	case probeHasTLS && ProbeVerifies(u) && !IsDNSName(active.GetHost()):
 		c.add(joinPath(path, "checks.active.host"), CodeRequired, unknown, "set it to that name, or https_verify_certificate to false to accept any certificate")
+	}
+
+	if UsesTLS(u) && u.GetServiceName() != "" && active.GetType() == "" && ProbesOtherPort(u) {
+		c.add(joinPath(path, "checks.active.type"), CodeRequired, "only the registry knows whether this is the nodes' port, which has TLS",
+			"set it to https, or to http for a port without TLS; to probe each node's own port, remove port")
 	}
 
 	at := joinPath(path, "checks.active.https_verify_certificate")

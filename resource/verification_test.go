@@ -35,6 +35,10 @@ func TestUpstream_SaysWhatItsNodesMustProve(t *testing.T) {
 		bare + `, tls: {sni: a, verfy: true}`:    "unknown field",
 		bare + `, tls: {subject_alt_names: [a]}`: "",
 
+		`service_name: a, discovery_type: dns, tls: {sni: a}, checks: {active: {port: 8443}}`:             "checks.active.type: only the registry knows",
+		`service_name: a, discovery_type: dns, tls: {sni: a}, checks: {active: {port: 8081, type: http}}`: "",
+		`service_name: "a:8443", discovery_type: dns, tls: {sni: a}, checks: {active: {port: 8443}}`:      "",
+
 		bare + `, pass_host: rewrite, upstream_host: a.internal`:                      "",
 		bare + `, tls: {verify: false, subject_alt_names: [a]}`:                       "no effect with verify: false",
 		bare + `, tls: {sni: a}, checks: {active: {https_verify_certificate: false}}`: "probes verify certificates as requests do",
@@ -55,6 +59,7 @@ func TestUpstream_SaysWhatItsProbesMustProve(t *testing.T) {
 		`checks: {active: {type: https, host: a.internal}}`:                "",
 		`checks: {active: {type: https, https_verify_certificate: false}}`: "",
 		`checks: {active: {type: https}}, tls: {sni: a.internal}`:          "",
+		`checks: {active: {type: https, host: 10.0.0.1}}`:                  "checks.active.host: the nodes are IP addresses",
 
 		`scheme: https, tls: {sni: a}, checks: {active: {type: https, port: 81, https_verify_certificate: false}}`:  "",
 		`scheme: https, tls: {sni: a}, checks: {active: {type: https, port: 443, https_verify_certificate: false}}`: "on the port of requests",

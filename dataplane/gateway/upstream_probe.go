@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/musterhq/muster/internal/node"
@@ -22,6 +23,8 @@ type prober struct {
 	target    target
 	host      string          // the Host of an HTTP check
 	transport *http.Transport // nil for a TCP check
+	// conn is the transport's latest connection. Over HTTP/2, CloseIdleConnections misses one whose request has just been canceled.
+	conn atomic.Pointer[net.Conn]
 }
 
 // newProber returns a prober whose connections end with ctx. The caller must close it.
@@ -38,13 +41,33 @@ func (g *Gateway) newProber(ctx context.Context, cfg *clusterConfig, e *endpoint
 		p.host = cmp.Or(e.checkHost, check.http.host, e.hostname, cfg.name) // as in Envoy
 		p.transport = newRoundTripper(p.dialer, &transportConfig{http2: check.http.http2, maxHeaderBytes: cfg.transport.maxHeaderBytes})
 		p.transport.ReadBufferSize, p.transport.WriteBufferSize = 0, 0 // the defaults, which are smaller
+		dial := p.transport.DialContext
+		p.transport.DialContext = func(request context.Context, network, address string) (net.Conn, error) {
+			conn, err := dial(request, network, address)
+			if err == nil {
+				p.keep(conn)
+			}
+			return conn, err
+		}
+		p.transport.DialTLSContext = p.transport.DialContext
 	}
 	return p
 }
 
+// keep makes a new connection the prober's only one. A dial can outlast its probe, and the prober.
+func (p *prober) keep(conn net.Conn) {
+	if old := p.conn.Swap(&conn); old != nil {
+		_ = (*old).Close()
+	}
+	if p.dialer.lifetime.Err() != nil {
+		p.close()
+	}
+}
+
+// close closes the prober's connection. A later probe makes a new one.
 func (p *prober) close() {
-	if p.transport != nil {
-		p.transport.CloseIdleConnections()
+	if conn := p.conn.Swap(nil); conn != nil {
+		_ = (*conn).Close()
 	}
 }
 

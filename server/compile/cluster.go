@@ -142,6 +142,7 @@ func (u *upstream) compile() []Resource {
 	u.breaker(cluster, options)
 	secret := u.tls(cluster, options, sch)
 	u.probeSocket(cluster)
+	u.limitNamedSockets(sch)
 	cluster.TypedExtensionProtocolOptions = map[string]*anypb.Any{httpOptions: packed(options)}
 
 	var out []Resource

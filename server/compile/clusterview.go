@@ -3,6 +3,7 @@ package compile
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -15,6 +16,7 @@ import (
 
 	"github.com/musterhq/muster/internal/assignment"
 	"github.com/musterhq/muster/internal/probesocket"
+	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
 )
 
@@ -75,6 +77,29 @@ func nameSockets(c *clusterv3.Cluster, nodes []*endpointv3.LocalityLbEndpoints) 
 	addSockets(c, "requests", requests, nodes, func(n *endpointv3.LocalityLbEndpoints, m *corev3.Metadata) { n.LbEndpoints[0].Metadata = m })
 }
 
+// maxNamedSockets bounds the names for which [nameSockets] adds sockets. Each costs an Envoy 15 ms in its main thread, and half a megabyte.
+const maxNamedSockets = 100
+
+// limitNamedSockets refuses an upstream that would need too many sockets.
+func (u *upstream) limitNamedSockets(sch scheme) {
+	requests := sch.tls && u.GetScheme() != "tls" && u.GetTls().GetSni() == ""
+	probes := resource.ProbeOf(u.Upstream).TLS && u.probeName() == ""
+	if u.GetPassHost() != "node" || (!requests && !probes) {
+		return
+	}
+	names := map[string]bool{}
+	for _, n := range u.GetNodes() {
+		if resource.IsDNSName(n.GetHost()) && nodePort(n, sch) != sch.port() {
+			names[n.GetHost()] = true
+		}
+	}
+	if len(names) > maxNamedSockets {
+		u.problem(resource.CodeUnsupported, "nodes",
+			fmt.Sprintf("with TLS and pass_host node, at most %d names can have another port than %d", maxNamedSockets, sch.port()),
+			"set tls.sni, or give several nodes one name")
+	}
+}
+
 // addSockets adds the forms of a socket that nodes need, and calls choose with the metadata that selects a node's form.
 func addSockets(
 	c *clusterv3.Cluster, use string, socket *corev3.TransportSocket,
@@ -113,7 +138,7 @@ func hostnameOf(node *endpointv3.LocalityLbEndpoints) string {
 
 // serverNameOf returns a node's DNS name, or "" for an IP address.
 func serverNameOf(node *endpointv3.LocalityLbEndpoints) string {
-	if host := node.GetLbEndpoints()[0].GetEndpoint().GetAddress().GetSocketAddress().GetAddress(); isName(host) {
+	if host := node.GetLbEndpoints()[0].GetEndpoint().GetAddress().GetSocketAddress().GetAddress(); resource.IsDNSName(host) {
 		return host
 	}
 	return ""

@@ -2,14 +2,17 @@ package compile
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
 
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
+	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/probesocket"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/wire"
 )
@@ -63,6 +66,44 @@ func TestClusterForEnvoy_HasOnlyTheSocketsThatDiffer(t *testing.T) {
 		}
 		if len(compiled.GetTransportSocketMatches()) > 0 || compiled.GetCommonLbConfig().GetLocalityWeightedLbConfig() != nil {
 			t.Errorf("%s: the previous release's gateway would refuse %v", fields, compiled)
+		}
+	}
+}
+
+func TestClusterForEnvoy_ProbesSpeakWhatTheirSocketNegotiates(t *testing.T) {
+	compiled, viewed := clusterForEnvoy(t, `"scheme": "grpcs", "checks": {"active": {"type": "https", "port": 81}}, `+twoNames)
+	codec := func(c *clusterv3.Cluster) string {
+		return c.GetHealthChecks()[0].GetHttpHealthCheck().GetCodecClientType().String()
+	}
+	if codec(compiled) != "HTTP2" || codec(viewed) != "HTTP1" {
+		t.Errorf("probes use %s behind the previous release, and %s now", codec(compiled), codec(viewed))
+	}
+}
+
+func TestProbes_AcceptAnyNameWhereTheHostOfRequestsDecides(t *testing.T) {
+	const probed = `"tls": {"verify": true}, "nodes": [{"host": "10.0.0.1"}], "checks": {"active": {"type": "https", "host": "health.test"}}`
+	for scheme, want := range map[string]int{"https": 0, "http": 1} {
+		_, viewed := clusterForEnvoy(t, `"scheme": "`+scheme+`", `+probed)
+		context := &tlsv3.UpstreamTlsContext{}
+		err := probesocket.Of(viewed).GetTypedConfig().UnmarshalTo(context)
+		if names := context.GetCommonTlsContext().GetValidationContext().GetMatchTypedSubjectAltNames(); err != nil || len(names) != want {
+			t.Errorf("%s: probes demand the names %v, %v", scheme, names, err)
+		}
+	}
+}
+
+func TestClusterOf_LimitsTheNamesThatNeedASocket(t *testing.T) {
+	for _, c := range []struct {
+		names   int
+		port    int32
+		refused bool
+	}{{maxNamedSockets, 8443, false}, {maxNamedSockets + 1, 8443, true}, {maxNamedSockets + 1, 443, false}} {
+		u := &musterv1.Upstream{Scheme: "https", PassHost: "node"}
+		for i := range c.names {
+			u.Nodes = append(u.Nodes, &musterv1.Node{Host: fmt.Sprint("n", i, ".test"), Port: c.port})
+		}
+		if _, problems := clusterOf("c", "", u, time.Second, noTuning); (len(problems) > 0) != c.refused {
+			t.Errorf("%+v: the problems are %v", c, problems)
 		}
 	}
 }

@@ -46,7 +46,8 @@ func (u *upstream) probeTLS(probe resource.Probe) *tlsv3.UpstreamTlsContext {
 	context.AutoHostSni = context.GetSni() == "" && len(u.nodeNames()) > 0
 	if resource.ProbeVerifies(u.Upstream) {
 		names := u.acceptedNames()
-		if sni := context.GetSni(); sni != "" && len(u.GetTls().GetSubjectAltNames()) == 0 && !slices.Contains(names, sni) {
+		anyName := len(names) == 0 && resource.UsesTLS(u.Upstream) // each request's Host decides
+		if sni := context.GetSni(); sni != "" && !anyName && len(u.GetTls().GetSubjectAltNames()) == 0 && !slices.Contains(names, sni) {
 			names = append(names, sni)
 		}
 		u.trust(context, names)
@@ -64,7 +65,7 @@ func (u *upstream) probeName() string {
 		candidates = append(candidates, u.hosts...)
 	}
 	for _, name := range candidates {
-		if isName(name) && !strings.HasPrefix(name, "*") {
+		if resource.IsDNSName(name) && !strings.HasPrefix(name, "*") {
 			return name
 		}
 	}

@@ -146,18 +146,12 @@ func (u *upstream) sendsHost() bool {
 // nodeNames returns the DNS names among the nodes, sorted.
 func (u *upstream) nodeNames() (names []string) {
 	for _, n := range u.GetNodes() {
-		if isName(n.GetHost()) {
+		if resource.IsDNSName(n.GetHost()) {
 			names = append(names, n.GetHost())
 		}
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
-}
-
-// isName reports whether a host is a DNS name.
-func isName(host string) bool {
-	_, notIP := netip.ParseAddr(unbracketed(host))
-	return host != "" && notIP != nil
 }
 
 // rewrittenHost is upstream_host without its port, empty unless pass_host is rewrite.

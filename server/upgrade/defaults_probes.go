@@ -2,7 +2,6 @@ package upgrade
 
 import (
 	"maps"
-	"net/netip"
 	"slices"
 	"strings"
 
@@ -44,7 +43,7 @@ func changedProbes(r *musterv1.Resource) (omissions []omission) {
 // renamesProbes reports whether an upstream's probes had a server name, and now get their Host in its place.
 func renamesProbes(u *musterv1.Upstream) bool {
 	host := u.GetChecks().GetActive().GetHost()
-	if _, notIP := netip.ParseAddr(host); host == "" || notIP == nil {
+	if !resource.IsDNSName(host) {
 		return false
 	}
 	if sni := u.GetTls().GetSni(); sni != "" {

@@ -52,9 +52,12 @@ func warnOfMockedBody(config Config) resource.Problems {
 		return difference(field, "gives a JSON body; APISIX generates XML for this content_type", "write the body in response_example")
 	}
 	answer, _ := mockedAnswer(config)
+	const hint = `send variables in response_headers; write a dollar sign as \u0024 in JSON, or as &#36; in HTML`
+	if strings.Contains(answer.Body, "${") {
+		return problemAt(field, resource.CodeUnsupported, "has a ${, but the body takes no variables", hint)
+	}
 	if found := substituted.FindStringSubmatch(answer.Body); found != nil {
-		return difference(field, fmt.Sprintf("%q is sent literally; APISIX replaces it with the value of a variable, or with nothing if that is unknown", found[1]),
-			`send variables in response_headers; write a dollar sign as \u0024 in JSON, or as &#36; in HTML`)
+		return difference(field, fmt.Sprintf("%q is sent literally; APISIX replaces it with the value of a variable, or with nothing if that is unknown", found[1]), hint)
 	}
 	return nil
 }

@@ -109,6 +109,7 @@ func TestCheck_Problems(t *testing.T) {
 		{"request-validation", resource.WhereRoute, `{header_schema: {}, max_req_body_size: 2000000}`, nil},
 		{"zipkin", resource.WhereRoute, `{endpoint: "http://z.test", sample_ratio: 1, span_version: 1}`, []string{"span_version: unsupported: no effect"}},
 		{"mocking", resource.WhereRoute, `{response_example: "from $remote_addr"}`, []string{"response_example: unsupported: literally"}},
+		{"mocking", resource.WhereRoute, `{response_example: "${arg_a ?? b}"}`, []string{`response_example: unsupported: has a ${, but the body takes no variables`}},
 		{"mocking", resource.WhereRoute, `{response_example: "costs $5"}`, []string{`response_example: unsupported: "$5" is sent literally`}},
 		{"mocking", resource.WhereRoute, `{response_example: '{"$ref": 1}'}`, []string{`response_example: unsupported: "$ref"`}},
 		{"mocking", resource.WhereRoute, `{response_example: "${ a ?? b }"}`, []string{`response_example: unsupported: "${ a ?? b }"`}},
