@@ -283,6 +283,15 @@ services: [{host: u}]`))
 	}
 }
 
+func TestKong_HTTPSProbesOfAddressesLeaveTheirServiceOpen(t *testing.T) {
+	result := convertText(t, []byte(`_format_version: '3.0'
+upstreams: [{name: u, targets: [{target: '10.0.0.1:80'}], healthchecks: {active: {type: https, healthy: {interval: 7}, unhealthy: {interval: 7, http_failures: 2}}}}]
+services: [{host: u}]`))
+	if up := result.Resources[0].GetService().GetUpstream(); up.GetChecks().GetActive().GetType() != "https" || !up.GetTls().GetVerify() {
+		t.Errorf("got %v and %v", result.Resources, result.Problems)
+	}
+}
+
 func TestOpenAPI_KeepsGuardsThatAreDefinedElsewhere(t *testing.T) {
 	const head, kong = "openapi: 3.1.0\nservers: [{url: 'http://s.test'}]\n", "paths: {/a: {get: {}}}\n---\n_format_version: '3.0'\n"
 	const secured = "paths: {/a: {get: {security: [{s: []}]}}}\ncomponents: "

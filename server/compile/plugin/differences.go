@@ -53,8 +53,10 @@ func warnOfMockedBody(config Config) resource.Problems {
 	}
 	answer, _ := mockedAnswer(config)
 	const hint = `send variables in response_headers; write a dollar sign as \u0024 in JSON, or as &#36; in HTML`
-	if strings.Contains(answer.Body, "${") {
-		return problemAt(field, resource.CodeUnsupported, "has a ${, but the body takes no variables", hint)
+	for _, found := range substituted.FindAllStringSubmatch(answer.Body, -1) {
+		if strings.HasPrefix(found[1], "${") {
+			return problemAt(field, resource.CodeUnsupported, "has a ${...}, but the body takes no variables", hint)
+		}
 	}
 	if found := substituted.FindStringSubmatch(answer.Body); found != nil {
 		return difference(field, fmt.Sprintf("%q is sent literally; APISIX replaces it with the value of a variable, or with nothing if that is unknown", found[1]), hint)

@@ -22,7 +22,7 @@ func mocking() Plugin {
 The route's other plugins run first, except for rate limits, which do not count these requests.
 
 The body is sent literally. APISIX replaces each $name in it, an unknown one with nothing, so lint and apply warn
-of them, and refuse a ${.`,
+of them, and refuse ${name}.`,
 		Example: `
 services:
   - name: shop
