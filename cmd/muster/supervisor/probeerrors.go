@@ -60,7 +60,8 @@ func (s *Supervisor) explainProbes(ctx context.Context, report, previous *muster
 		default:
 			probes.Go(func() {
 				failure, err := gateway.RepeatProbe(ctx, probeOf(snap, n, failed.hostname))
-				if n.ProbeError = cmp.Or(failure, earlierError(previous, n)); n.GetProbeError() == "" && err == nil {
+				n.ProbeError = cmp.Or(failure, earlierError(previous, n))
+				if n.GetProbeError() == "" && err == nil {
 					n.ProbeError = onlyEnvoyFails
 				}
 			})
@@ -136,7 +137,8 @@ func discoveredEndpoint(query []byte, address netip.AddrPort, hostname string) *
 	}
 	ip := address.Addr().String()
 	e := config.Endpoint(ip, ip, uint32(address.Port()), 1).GetEndpoint()
-	if e.Hostname = hostname; hostname != "" && config.ProbeHost {
+	e.Hostname = hostname
+	if hostname != "" && config.ProbeHost {
 		e.HealthCheckConfig.Hostname = hostname
 	}
 	return e

@@ -59,19 +59,20 @@ func (s *Session) accepted(now time.Time, t *typeState, f *inFlight) {
 }
 
 // clearAccepted ends the exceptions that an accepted response replaced, and returns the names
-// of those that were in quarantine.
+// of those that were refused.
 func (t *typeState) clearAccepted(f *inFlight) (cleared []string) {
 	if len(t.acked.stale) > 0 {
 		for _, r := range f.changed {
 			delete(t.acked.stale, r.Name)
 		}
 	}
-	if len(t.quarantine) == 0 {
+	if len(t.quarantine)+len(t.refusedRemovals) == 0 {
 		return nil
 	}
 	lift := func(name string) {
-		if t.quarantine[name] != nil {
+		if t.quarantine[name] != nil || t.refusedRemovals[name] {
 			delete(t.quarantine, name)
+			delete(t.refusedRemovals, name)
 			cleared = append(cleared, name)
 		}
 	}

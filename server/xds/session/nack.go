@@ -38,6 +38,8 @@ const (
 	maxSplits = 256
 	// maxListed bounds the resources of one Nacked.
 	maxListed = 100
+	// maxRefusedRemovals bounds typeState.refusedRemovals.
+	maxRefusedRemovals = 1000
 	// maxSuspects bounds the resources that are sent alone because the client's reason names
 	// them.
 	maxSuspects = 16
@@ -51,7 +53,7 @@ func (s *Session) refused(now time.Time, t *typeState, f *inFlight, failure []by
 	switch {
 	case f.kind == kindRemoval:
 		// Nothing can be done: the client keeps what it should not have.
-		s.reportNacked(t, detail, refusedNames(f.removed))
+		s.reportNacked(t, detail, t.refuseRemovals(f.removed))
 	case f.kind == kindReplacement:
 		// It is the client's last good content, or one that nothing is wrong with.
 	case f.kind == kindWarmUp && len(f.changed) == 0:
@@ -77,7 +79,7 @@ func (s *Session) refused(now time.Time, t *typeState, f *inFlight, failure []by
 		for _, r := range f.changed {
 			refused = append(refused, s.quarantine(now, t, r, detail, ""))
 		}
-		s.reportNacked(t, detail, append(refused, refusedNames(f.removed)...))
+		s.reportNacked(t, detail, append(refused, t.refuseRemovals(f.removed)...))
 		t.queue = slices.Concat(s.replaceRefusedSecrets(t, f.changed), s.closeRefusedHosts(t, f.changed), t.queue)
 	default:
 		t.splits++
@@ -94,10 +96,17 @@ func (s *Session) reportNacked(t *typeState, detail string, refused []Refused) {
 	s.report(Effect{Nacked: n})
 }
 
-func refusedNames(names []string) []Refused {
+// refuseRemovals notes that the client keeps some resources, and returns them for a report.
+func (t *typeState) refuseRemovals(names []string) []Refused {
+	if t.refusedRemovals == nil && len(names) > 0 {
+		t.refusedRemovals = map[string]bool{}
+	}
 	out := make([]Refused, len(names))
 	for i, name := range names {
 		out[i].Name = name
+		if len(t.refusedRemovals) < maxRefusedRemovals {
+			t.refusedRemovals[name] = true
+		}
 	}
 	return out
 }

@@ -20,6 +20,8 @@ type typeState struct {
 	completed wire.Version
 	// quarantine holds, by name, what the client refused.
 	quarantine map[string]*refusal
+	// refusedRemovals has the names whose removal the client refused. That refusal ends when it accepts a response with the name.
+	refusedRemovals map[string]bool
 
 	// returned is the snapshot with which the versions of an Envoy that came back were compared, until its first push ends. unknown is set
 	// if it speaks state of the world and showed another version.
