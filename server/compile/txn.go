@@ -1,19 +1,16 @@
 package compile
 
 import (
-	"fmt"
 	"maps"
 	"reflect"
 	"slices"
 	"strings"
 
-	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
-	"github.com/musterhq/muster/wire"
 )
 
 // txn makes the next Compiled: first from the changed objects, then from routes, then what
@@ -396,32 +393,6 @@ func (t *txn) place(before, after []*placement) {
 	}
 }
 
-// compileTree commits the tree and rebuilds the virtual hosts that may differ.
-func (t *txn) compileTree() {
-	after, dirty, catchAll := t.tree.commit()
-	t.after, t.redirect = after, t.globalRedirect()
-	if t.redirect != t.from.redirect || t.keepsSlashes != t.from.keepsSlashes {
-		dirty, catchAll = after.withAllNodes(dirty), true
-	}
-	common := commonRoutes{first: t.redirect, notFound: t.notFound()}
-	for _, at := range slices.SortedFunc(maps.Keys(dirty), comparePlaces) {
-		key := Key{wire.VirtualHostType, virtualHostName(at.tier, at.path)}
-		n, found := after.exact.Get(exactKey(at.tier, at.path))
-		if !found {
-			t.drop(key)
-			continue
-		}
-		r := after.nodeHost(n, common)
-		r.Key, r.View = key, ViewDelta
-		t.put(r)
-	}
-	if catchAll || t.start {
-		r := after.catchAllHost(common)
-		r.Key, r.View = Key{wire.VirtualHostType, CatchAll}, ViewDelta
-		t.put(r)
-	}
-}
-
 // commit finds out what differs.
 func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 	next := &Compiled{
@@ -455,70 +426,6 @@ func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 	next.faults, next.problems = t.settle()
 	next.warnings = sortedProblems(t.warnings)
 	return next, delta, t.caused(next.faults, next.problems)
-}
-
-// MaxResource is how large a resource may be, in bytes: what a message of 4 MiB
-// holds besides its own fields. gRPC clients take no larger one, and a resource
-// cannot be split.
-const MaxResource = 4<<20 - 128<<10
-
-// maxListener is how large listeners may be, which gRPC clients do not get. A filter chain with its
-// own filters takes 26 KB, or 60 KB with the shards of API keys. All releases must agree on the limit.
-const maxListener = 66 << 20
-
-// isListener reports whether the resource is a listener of data planes other than gRPC clients.
-func (r *Resource) isListener() bool {
-	return r.TypeURL == wire.ListenerType && (r.Name == ListenerHTTPS || strings.HasPrefix(r.Name, streamPrefix))
-}
-
-// maxSize is how large the resource may be, in bytes.
-func (r *Resource) maxSize() int {
-	if r.isListener() {
-		return maxListener
-	}
-	return MaxResource
-}
-
-const tooLargeStart = "it makes the xDS resource"
-
-// Oversized returns a problem for each resource that is larger than data planes accept.
-func (c *Compiled) Oversized() resource.Problems {
-	return slices.DeleteFunc(slices.Clone(c.problems), func(p resource.Problem) bool { return !strings.HasPrefix(p.Message, tooLargeStart) })
-}
-
-// tooLarge reports a resource that is too large. If it grew, that is a problem of a changed
-// object that it was made from.
-func (t *txn) tooLarge(before, after *Resource) {
-	var object resource.Key
-	for i, k := range after.Origins {
-		if _, changed := t.changed[k]; changed || i == 0 {
-			object = k
-		}
-		if _, changed := t.changed[object]; changed {
-			break
-		}
-	}
-	hint := "make the object smaller, or spread such objects over several groups"
-	if after.isListener() {
-		hint = "a listener can hold about 2,500 ssls with filter chains of their own (" + manual.URL("docs/reference/limits.md") + "): combine several certificates in one, or spread them over several groups"
-	}
-	if after.isListener() && t.manyKeys {
-		hint = "with this many credentials, a listener can hold about 1,100 ssls with filter chains of their own, or half as many with trusted proxies " +
-			"(" + manual.URL("docs/reference/limits.md") + "): combine several certificates in one, or spread them over several groups"
-	}
-	if object.Kind == musterv1.Kind_KIND_CONSUMER && after.Name == "consumer-headers" {
-		hint = "it holds the plugins of consumers and their label custom_id: rename that label where no upstream needs it, or spread the consumers over several groups"
-	}
-	problem := resource.Problem{
-		Code: resource.CodeInvalid,
-		Message: fmt.Sprintf(tooLargeStart+" %s %s grow to %d bytes, and data planes accept at most %d",
-			after.TypeURL[strings.LastIndexByte(after.TypeURL, '.')+1:], after.Name, len(after.Body), after.maxSize()),
-		Hint: hint,
-	}
-	if before == nil || len(after.Body) > len(before.Body) {
-		t.problem(object, problem)
-	}
-	t.fail(object, oversized, resource.Problems{problem})
 }
 
 // effective returns the resource that clients get under a key.

@@ -1,6 +1,9 @@
 package compile
 
 import (
+	"maps"
+	"slices"
+
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -236,4 +239,30 @@ func (t tree) catchAllHost(common commonRoutes) Resource {
 		v.shadow.forget()
 	}
 	return v.finish()
+}
+
+// compileTree commits the tree and rebuilds the virtual hosts that may differ.
+func (t *txn) compileTree() {
+	after, dirty, catchAll := t.tree.commit()
+	t.after, t.redirect = after, t.globalRedirect()
+	if t.redirect != t.from.redirect || t.keepsSlashes != t.from.keepsSlashes {
+		dirty, catchAll = after.withAllNodes(dirty), true
+	}
+	common := commonRoutes{first: t.redirect, notFound: t.notFound()}
+	for _, at := range slices.SortedFunc(maps.Keys(dirty), comparePlaces) {
+		key := Key{wire.VirtualHostType, virtualHostName(at.tier, at.path)}
+		n, found := after.exact.Get(exactKey(at.tier, at.path))
+		if !found {
+			t.drop(key)
+			continue
+		}
+		r := after.nodeHost(n, common)
+		r.Key, r.View = key, ViewDelta
+		t.put(r)
+	}
+	if catchAll || t.start {
+		r := after.catchAllHost(common)
+		r.Key, r.View = Key{wire.VirtualHostType, CatchAll}, ViewDelta
+		t.put(r)
+	}
 }
