@@ -51,6 +51,7 @@ type cache struct {
 	journal    *os.File
 	frames     *frameWriter
 	baseBytes  int
+	format     int    // of the generation that was loaded or written last
 	saved      uint64 // the number of the client's last write that succeeded
 }
 
@@ -240,7 +241,7 @@ func (c *cache) load() (*State, bool) {
 			c.floorLost = true
 			c.log.Error("cache floor is missing", "file", c.path("floor"))
 		}
-		c.loaded = generation
+		c.loaded, c.format = generation, s.format()
 		return s, true
 	}
 	return nil, false
@@ -342,7 +343,7 @@ func (c *cache) replay(generation uint64, s *State) *State {
 func (c *cache) write(before, after *State, u *Update) CacheWritten {
 	started := time.Now()
 	var w CacheWritten
-	if c.frames == nil || c.frames.n > max(journalMin, c.baseBytes) {
+	if c.frames == nil || c.frames.n > max(journalMin, c.baseBytes) || after.format() != c.format {
 		w.Full = true
 		if w.Err = c.prepare(after); w.Err == nil {
 			w.Bytes, w.Err = c.rotate(after)
@@ -422,7 +423,7 @@ func (c *cache) rotate(s *State) (int, error) {
 	c.dropJournal()
 	keep := c.loaded
 	generation := c.generation + 1
-	h := cacheHeader{Kind: "base", Group: c.group, Epoch: s.Epoch(), Revision: s.Revision(), Generation: generation}
+	h := cacheHeader{Format: s.format(), Kind: "base", Group: c.group, Epoch: s.Epoch(), Revision: s.Revision(), Generation: generation}
 	n, err := writeAtomically(c.basePath(generation), func(w io.Writer) (int, error) {
 		return writeBase(w, h, s, c.aead)
 	})
@@ -433,7 +434,10 @@ func (c *cache) rotate(s *State) (int, error) {
 	if err := c.writeFloor(s.Epoch(), s.Revision(), true); err != nil {
 		return n, err
 	}
-	c.generation, c.loaded = generation, generation
+	if h.Format > c.format { // a reader of the older format would start from that generation, however old
+		keep = generation
+	}
+	c.generation, c.loaded, c.format = generation, generation, h.Format
 	c.prune(keep) // before the journal, which may need the space
 	h.Kind = "journal"
 	c.journal, err = os.OpenFile(c.journalPath(generation), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)

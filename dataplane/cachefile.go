@@ -22,11 +22,11 @@ import (
 //
 // A file has its format and the oldest format that its reader must know. A change that older
 // readers can ignore raises only the first, any other change both. All earlier formats stay
-// readable (testdata/format1 and its test).
+// readable (testdata/formatN and their test).
 const (
 	cacheMagic    = "MUSTERLK"
-	cacheFormat   = 1 // as written, and the newest that is read
-	oldestFormat  = 1 // that is read
+	cacheFormat   = 2 // the newest that is read; written for a catch-all in parts
+	oldestFormat  = 1 // that is read; written for all else
 	maxCacheFrame = 1 << 30
 )
 
@@ -89,7 +89,7 @@ type frameWriter struct {
 }
 
 func newFrameWriter(w io.Writer, h cacheHeader, aead cipher.AEAD) (*frameWriter, error) {
-	h.Format, h.Encrypted = cacheFormat, aead != nil
+	h.Format, h.Encrypted = max(h.Format, oldestFormat), aead != nil
 	header, err := json.Marshal(h)
 	if err != nil {
 		return nil, err

@@ -151,6 +151,9 @@ func nodeOf(cfg *Config) (*corev3.Node, error) {
 	}
 	if cfg.Manifest != ManifestOff {
 		node.ClientFeatures = []string{wire.WholeRevisions}
+		if cfg.CatchAllParts {
+			node.ClientFeatures = append(node.ClientFeatures, wire.CatchAllParts)
+		}
 		if !cfg.WriteFallbackStore { // the store must keep getting the stable side
 			node.ClientFeatures = append(node.ClientFeatures, wire.Stageable)
 		}

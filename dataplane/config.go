@@ -146,6 +146,9 @@ type Config struct {
 	// Successor says that another process of this data plane has called Client.Suspend for this one.
 	// Servers then do not take the first stream for that of a second data plane with the same NodeID.
 	Successor bool
+	// CatchAllParts says that the handler accepts the catch-all virtual host in parts; see wire.CatchAll. If it
+	// refuses the head or a part, it must keep the earlier version of all of them.
+	CatchAllParts bool
 	// Impatient makes Run wait three seconds, not a minute, for a CacheDir that hangs at its start.
 	Impatient bool
 

@@ -232,5 +232,8 @@ func (c *Client) applyFromStore(ctx context.Context, state *State) {
 		c.log.Warn("configuration in the fallback store is older than the newest that was in service",
 			"revision", at.Revision, "newest", c.floor.Revision)
 	}
+	if !c.cfg.CatchAllParts {
+		state = state.undivided(c.cfg.TypeURLs)
+	}
 	c.applySaved(ctx, state, "fallback store")
 }

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/musterhq/muster/wire"
 )
 
 var writeFormat = flag.String("write-format", "", "directory to write files of this release's format to, for a new testdata/formatN")
@@ -18,7 +20,11 @@ var writeFormat = flag.String("write-format", "", "directory to write files of t
 const formatKey = "the key of the files in testdata"
 
 // formatStates are what the files in testdata hold: of the base, and with the journal.
-func formatStates(t *testing.T) (base, journal *State) {
+func formatStates(t *testing.T, dir string) (base, journal *State) {
+	if filepath.Base(dir) != "format1" {
+		const a, b = wire.CatchAllPartPrefix + "=one", wire.CatchAllPartPrefix + "01=two"
+		return revisionOf(t, VirtualHostType, 3, 41, nil, wire.CatchAll+"=head", a, b), revisionOf(t, VirtualHostType, 3, 42, nil, wire.CatchAll+"=other", b)
+	}
 	base = revisionOf(t, ClusterType, 3, 41, nil, "service/a=one", "service/b=two")
 	return base, revisionOf(t, ClusterType, 3, 42, nil, "service/b=two", "service/c=three")
 }
@@ -26,8 +32,8 @@ func formatStates(t *testing.T) (base, journal *State) {
 // A file that a release has written is read by every later one. When the format
 // changes, the files of the new one go beside these: -write-format writes them.
 func TestFormat_ReadsAllFormats(t *testing.T) {
-	base, journal := formatStates(t)
 	if *writeFormat != "" {
+		base, journal := formatStates(t, *writeFormat)
 		writeFormatFiles(t, *writeFormat, base, journal)
 	}
 	dirs, err := filepath.Glob("testdata/format*")
@@ -35,6 +41,7 @@ func TestFormat_ReadsAllFormats(t *testing.T) {
 		t.Fatalf("%v, %v", dirs, err)
 	}
 	for _, dir := range dirs {
+		base, journal := formatStates(t, dir)
 		for name, key := range map[string]string{"plain.snapshot": "", "sealed.snapshot": formatKey} {
 			b, err := os.ReadFile(filepath.Join(dir, name))
 			if err != nil {
@@ -57,17 +64,19 @@ func TestFormat_ReadsAllFormats(t *testing.T) {
 }
 
 func TestFormat_WritesSameBytes(t *testing.T) {
-	base, _ := formatStates(t)
-	var b bytes.Buffer
-	if err := writeSnapshot(&b, "id-of-g", base, nil); err != nil {
-		t.Fatal(err)
-	}
-	golden, err := os.ReadFile("testdata/format1/plain.snapshot")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !bytes.Equal(b.Bytes(), golden) {
-		t.Error("what is written differs from testdata/format1/plain.snapshot: raise cacheFormat, and keep reading that")
+	for _, dir := range []string{"testdata/format1", "testdata/format2"} {
+		base, _ := formatStates(t, dir)
+		var b bytes.Buffer
+		if err := writeSnapshot(&b, "id-of-g", base, nil); err != nil {
+			t.Fatal(err)
+		}
+		golden, err := os.ReadFile(filepath.Join(dir, "plain.snapshot"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !bytes.Equal(b.Bytes(), golden) {
+			t.Errorf("what is written differs from %s/plain.snapshot: raise cacheFormat, and keep reading that", dir)
+		}
 	}
 }
 
@@ -87,7 +96,7 @@ func writeFormatFiles(t *testing.T, dir string, base, journal *State) {
 	defer d.shut(c)
 	empty := emptyState()
 	for _, step := range []struct{ before, after *State }{{empty, base}, {base, journal}} {
-		cfg := Config{TypeURLs: []string{ClusterType}}
+		cfg := Config{TypeURLs: []string{ClusterType, VirtualHostType}}
 		s := newSession(&cfg, step.before, version{}, false)
 		s.received, s.touched = step.after, touchedBy(step.after)
 		s.touchAll()
@@ -121,15 +130,16 @@ func TestFormat_RefusesUnknownFormat(t *testing.T) {
 		ok               bool
 	}{
 		{1, 0, true}, {1, 1, true},
-		{2, 1, true}, {9, 1, true}, // written by a later release, for this one too
-		{2, 0, false}, {2, 2, false}, {0, 0, false}, {-1, 1, false},
+		{2, 0, true}, {2, 2, true},
+		{3, 2, true}, {9, 1, true}, // written by a later release, for this one too
+		{3, 0, false}, {3, 3, false}, {0, 0, false}, {-1, 1, false},
 	} {
 		header := map[string]any{"format": test.format, "kind": "base", "group": "g", "a_later_field": "ignored"}
 		if test.requires != 0 {
 			header["requires"] = test.requires
 		}
 		_, err := readSnapshot(bytes.NewReader(file(header)), "g", nil)
-		if test.ok != (err == nil) || !test.ok && (!errors.Is(err, errCacheFormat) || !strings.Contains(err.Error(), "this program reads 1 to 1")) {
+		if test.ok != (err == nil) || !test.ok && (!errors.Is(err, errCacheFormat) || !strings.Contains(err.Error(), "this program reads 1 to 2")) {
 			t.Errorf("format %d that needs %d: %v", test.format, test.requires, err)
 		}
 	}

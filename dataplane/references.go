@@ -61,7 +61,7 @@ func (u *Update) Removals(typeURL string, refused *Refused) []string {
 	if refused.Err() == nil || len(remove) == 0 || u.Previous == nil {
 		return remove
 	}
-	keep := referenced(u.Previous, keysOf(refused.Resources), u.removedReferable())
+	keep := referenced(u.Previous, keysOf(u.withHeldParts(refused)), u.removedReferable())
 	return slices.DeleteFunc(slices.Clone(remove), func(name string) bool { return keep[resourceKey{typeURL, name}] })
 }
 

@@ -336,6 +336,7 @@ func (s *session) update(group string) *Update {
 			s.touchAll()
 		}
 	}
+	u.again = s.touchRefusedParts()
 	u.received = s.received
 	u.State = s.received.at(u.Epoch, u.Revision)
 	for typeURL, names := range s.refused {
@@ -414,14 +415,14 @@ func (s *session) done(u *Update, err error) []*pendingResponse {
 	s.touched = map[string]map[string]struct{}{}
 	if refused != nil {
 		s.keepRefused(u, refused)
-		blame(refused, acks, manifest)
+		blame(u.newlyRefused(refused), acks, manifest)
 	}
 	return acks
 }
 
 // keepRefused puts the refused resources of an update back to the version in service before.
 func (s *session) keepRefused(u *Update, refused *Refused) {
-	for _, r := range refused.Resources {
+	for _, r := range u.withHeldParts(refused) {
 		if !u.changes(r.TypeURL, r.Name) {
 			continue
 		}

@@ -30,6 +30,7 @@ type cacheEnd struct {
 
 // writeBase writes a whole state and returns the number of bytes.
 func writeBase(w io.Writer, h cacheHeader, s *State, aead cipher.AEAD) (int, error) {
+	h.Format = s.format()
 	fw, err := newFrameWriter(w, h, aead)
 	if err != nil {
 		return 0, err

@@ -60,6 +60,8 @@ type Update struct {
 	renumbered []resourceKey
 	// removable are the referable resources in service that the upstream has removed, held or not.
 	removable []resourceKey
+	// again names the resources of the catch-all that were refused, and that only the client offers again.
+	again map[string]bool
 	// received is the upstream's configuration, including refused resources.
 	received *State
 }
@@ -68,7 +70,8 @@ type Update struct {
 func (u *Update) changes(typeURL, name string) bool {
 	t := u.Types[typeURL]
 	_, upserted := t.Upsert[name]
-	return upserted || slices.Contains(t.Remove, name)
+	_, removed := slices.BinarySearch(t.Remove, name)
+	return upserted || removed
 }
 
 // TypeUpdate is the change of the resources of one type.

@@ -155,20 +155,27 @@ func (s *State) fromRelay(types []string, node string) *State {
 	gather(wire.ViewAll)
 	gather(wire.ViewDelta)
 	next := emptyState().at(s.epoch, s.revision)
-	m := &musterv1.Manifest{Epoch: s.epoch, Revision: s.revision, Group: s.Manifest().GetGroup(), GroupCreatedAt: s.Manifest().GetGroupCreatedAt()}
 	for _, typeURL := range types {
 		next = next.with(typeURL, found[typeURL], nil)
-		d := next.types[typeURL].digest
-		m.Types = append(m.Types, &musterv1.TypeDigest{TypeUrl: typeURL, Count: uint64(next.Len(typeURL)), Digest: d.Bytes()})
+	}
+	return next.withOwnManifest(s.Manifest(), types, candidate)
+}
+
+// withOwnManifest returns a state that was derived from a verified one, with an unsigned Manifest of its types.
+func (s *State) withOwnManifest(verified *musterv1.Manifest, types []string, candidate bool) *State {
+	m := &musterv1.Manifest{Epoch: s.epoch, Revision: s.revision, Group: verified.GetGroup(), GroupCreatedAt: verified.GetGroupCreatedAt()}
+	for _, typeURL := range types {
+		d := s.types[typeURL].digest
+		m.Types = append(m.Types, &musterv1.TypeDigest{TypeUrl: typeURL, Count: uint64(s.Len(typeURL)), Digest: d.Bytes()})
 	}
 	if candidate {
 		m.Types = append(m.Types, &musterv1.TypeDigest{TypeUrl: wire.CandidateType})
 	}
 	body, err := anypb.New(m)
 	if err != nil {
-		return next // the group's name is not UTF-8; the state then lacks a Manifest
+		return s // the group's name is not UTF-8; the state then lacks a Manifest
 	}
-	return next.withManifest(&Resource{Version: viewVersion, Body: body}, m)
+	return s.withManifest(&Resource{Version: viewVersion, Body: body}, m)
 }
 
 // viewVersion is the version of the Manifest of a state that fromRelay made.

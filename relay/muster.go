@@ -25,7 +25,7 @@ type musterProtocol struct {
 }
 
 func (p musterProtocol) configure(cfg *dataplane.Config, out publisher, log *slog.Logger) (stop func(), err error) {
-	cfg.UserAgentName = wire.RelayAgent
+	cfg.UserAgentName, cfg.CatchAllParts = wire.RelayAgent, true
 	cfg.TypeURLs, cfg.Manifest, cfg.ManifestKeys = []string{wire.RelayedType}, dataplane.ManifestRequired, p.cfg.ManifestKeys
 	cfg.CacheDir = filepath.Join(p.cfg.DataDir, groupsDir)
 	if p.grpc {

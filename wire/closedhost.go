@@ -6,6 +6,7 @@ import "google.golang.org/protobuf/encoding/protowire"
 const (
 	hostName, hostDomains, hostRoutes protowire.Number = 1, 2, 3
 	routeMatch, routeDirectResponse   protowire.Number = 1, 7
+	routeName                         protowire.Number = 14
 	matchPrefix, responseStatus       protowire.Number = 1, 1
 )
 
@@ -28,10 +29,15 @@ func ClosedVirtualHost(body []byte) []byte {
 	if !hasDomains {
 		return nil
 	}
+	return appendField(closed, hostRoutes, unavailableRoute())
+}
+
+// unavailableRoute returns an encoded Route that responds to every request with 503.
+func unavailableRoute() []byte {
 	const unavailable = 503
 	status := protowire.AppendVarint(protowire.AppendTag(nil, responseStatus, protowire.VarintType), unavailable)
 	route := appendField(nil, routeMatch, appendField(nil, matchPrefix, []byte("/")))
-	return appendField(closed, hostRoutes, appendField(route, routeDirectResponse, status))
+	return appendField(route, routeDirectResponse, status)
 }
 
 func appendField(to []byte, number protowire.Number, value []byte) []byte {

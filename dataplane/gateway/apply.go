@@ -87,6 +87,19 @@ func (c *change) each(typeURL string, compile func(name string, body *anypb.Any)
 func eachDecoded[T any](c *change, typeURL string, decode func(*anypb.Any) (T, error), compile func(name string, decoded T) error) {
 	t := c.u.Types[typeURL]
 	names := slices.Sorted(maps.Keys(t.Upsert))
+	decoded, errs := decodeAll(names, func(name string) (T, error) { return decode(t.Upsert[name]) })
+	for i, name := range names {
+		if errs[i] == nil {
+			errs[i] = compile(name, decoded[i])
+		}
+		if errs[i] != nil && !errors.Is(errs[i], errOnlyForEnvoy) {
+			c.refuse(typeURL, name, errs[i])
+		}
+	}
+}
+
+// decodeAll returns the result of decode for each name.
+func decodeAll[T any](names []string, decode func(name string) (T, error)) ([]T, []error) {
 	decoded, errs := make([]T, len(names)), make([]error, len(names))
 	var next atomic.Int64
 	var workers sync.WaitGroup
@@ -98,20 +111,13 @@ func eachDecoded[T any](c *change, typeURL string, decode func(*anypb.Any) (T, e
 					return
 				}
 				for i := end - decodeBatch; i < min(end, len(names)); i++ {
-					decoded[i], errs[i] = decode(t.Upsert[names[i]])
+					decoded[i], errs[i] = decode(names[i])
 				}
 			}
 		})
 	}
 	workers.Wait()
-	for i, name := range names {
-		if errs[i] == nil {
-			errs[i] = compile(name, decoded[i])
-		}
-		if errs[i] != nil && !errors.Is(errs[i], errOnlyForEnvoy) {
-			c.refuse(typeURL, name, errs[i])
-		}
-	}
+	return decoded, errs
 }
 
 // errOnlyForEnvoy is the result of decoding a resource that the gateway accepts and does not need.

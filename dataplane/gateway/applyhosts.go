@@ -20,17 +20,7 @@ func (c *change) virtualHosts() {
 	if len(t.Upsert)+len(t.Remove) == 0 {
 		return
 	}
-	compiled := map[string]*virtualHost{}
-	eachDecoded(c, dataplane.VirtualHostType, c.g.decodeVirtualHost, func(name string, v *virtualHost) error {
-		if !strings.Contains(name, "/") {
-			return errors.New("its name is not <route configuration>/<anything>")
-		}
-		if v.name != name {
-			return fmt.Errorf("its name %q is not the resource's", v.name)
-		}
-		compiled[name] = v
-		return nil
-	})
+	compiled := c.compileHosts()
 	txns := map[string]*domainsTxn{}
 	txnOf := func(name string) *domainsTxn {
 		rc, _, _ := strings.Cut(name, "/")
@@ -67,7 +57,7 @@ func (c *change) virtualHosts() {
 	}
 	// One without an earlier version is closed. The client does that too, but only after this table is in service.
 	for _, name := range slices.Sorted(maps.Keys(t.Upsert)) {
-		if _, serves := vhosts.Get([]byte(name)); serves {
+		if _, serves := vhosts.Get([]byte(name)); serves || wire.IsCatchAllPart(name) {
 			continue
 		}
 		closed := &anypb.Any{TypeUrl: dataplane.VirtualHostType, Value: wire.ClosedVirtualHost(t.Upsert[name].GetValue())}
@@ -80,6 +70,35 @@ func (c *change) virtualHosts() {
 	for rc, txn := range txns {
 		c.next.domains[rc] = txn.commit()
 	}
+}
+
+// compileHosts returns the added and changed virtual hosts that it does not refuse.
+func (c *change) compileHosts() map[string]*virtualHost {
+	bodies := c.u.Types[dataplane.VirtualHostType].Upsert
+	var names, parts []string
+	for _, name := range slices.Sorted(maps.Keys(bodies)) {
+		if wire.IsCatchAllPart(name) {
+			parts = append(parts, name)
+		} else {
+			names = append(names, name)
+		}
+	}
+	hosts, errs := decodeAll(names, func(name string) (*virtualHost, error) { return c.g.decodeVirtualHost(bodies[name]) })
+	compiled := map[string]*virtualHost{}
+	for i, name := range names {
+		switch {
+		case errs[i] != nil:
+			c.refuse(dataplane.VirtualHostType, name, errs[i])
+		case !strings.Contains(name, "/"):
+			c.refuse(dataplane.VirtualHostType, name, errors.New("its name is not <route configuration>/<anything>"))
+		case hosts[i].name != name:
+			c.refuse(dataplane.VirtualHostType, name, fmt.Errorf("its name %q is not the resource's", hosts[i].name))
+		default:
+			compiled[name] = hosts[i]
+		}
+	}
+	c.compileParts(compiled, parts)
+	return compiled
 }
 
 // listeners compiles listeners and binds new ones.

@@ -206,7 +206,7 @@ func New(cfg Config) (*Gateway, error) {
 	client, err := dataplane.New(dataplane.Config{
 		Servers: cfg.Servers, CurrentServers: cfg.CurrentServers, Order: cfg.Order, Upstream: cfg.Upstream, DialOptions: cfg.DialOptions,
 		Group: cfg.Group, NodeID: cfg.NodeID, Metadata: cfg.Metadata,
-		UserAgentName: wire.GatewayAgent, UserAgentVersion: cfg.Version,
+		UserAgentName: wire.GatewayAgent, UserAgentVersion: cfg.Version, CatchAllParts: true,
 		TLS: cfg.TLS, RenewTLS: cfg.RenewTLS, Insecure: cfg.Insecure, CacheDir: cfg.CacheDir, CacheKey: cfg.CacheKey, Disk: cfg.Disk,
 		FallbackStore: cfg.FallbackStore, WriteFallbackStore: cfg.WriteFallbackStore,
 		Paused: cfg.Paused, Successor: cfg.Successor, Hooks: cfg.Hooks, Timing: cfg.Timing, Logger: cfg.Logger, Handler: g,

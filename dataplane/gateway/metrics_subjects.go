@@ -50,7 +50,14 @@ func newSubjects(t *table) *subjects {
 }
 
 func (s *subjects) add(v *virtualHost) {
-	for _, r := range v.routes {
+	s.addRoutes(v.routes)
+	if v.parts != nil {
+		v.parts.byName.Root().Walk(func(_ []byte, p *routePart) bool { s.addRoutes(p.routes); return false })
+	}
+}
+
+func (s *subjects) addRoutes(routes []*route) {
+	for _, r := range routes {
 		var clusters []string
 		if r.forward != nil {
 			clusters = append(clusters, r.forward.cluster)

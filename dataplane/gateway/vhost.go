@@ -3,6 +3,7 @@ package gateway
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
@@ -18,6 +19,7 @@ type virtualHost struct {
 	domains               []string // lower case
 	routes                []*route
 	index                 *routeindex.Index // of routes; may be nil
+	parts                 *routeParts       // of a divided catch-all, whose routes follow the others; nil otherwise
 	perFilter             map[string]perFilter
 	onRequest, onResponse mutations
 	originalPaths         bool // one of its routes forwards the path as the client wrote it
@@ -53,15 +55,26 @@ func (g *Gateway) newVirtualHost(m *routev3.VirtualHost) (*virtualHost, error) {
 	if v.onResponse, err = newHeaderOptions(m.GetResponseHeadersToRemove(), m.GetResponseHeadersToAdd()); err != nil {
 		return nil, fmt.Errorf("response headers: %w", err)
 	}
-	for i, rm := range m.GetRoutes() {
-		r, err := g.newRoute(rm)
-		if err != nil {
-			return nil, fmt.Errorf("routes[%d] %q: %w", i, rm.GetName(), err)
-		}
-		v.routes, v.originalPaths = append(v.routes, r), v.originalPaths || r.match.original
+	if v.routes, err = g.newRoutes(m.GetRoutes()); err != nil {
+		return nil, err
 	}
-	v.index = indexOf(m.GetRoutes())
+	v.index, v.originalPaths = indexOf(m.GetRoutes()), forwardsOriginalPath(v.routes)
 	return v, nil
+}
+
+func (g *Gateway) newRoutes(messages []*routev3.Route) ([]*route, error) {
+	routes := make([]*route, len(messages))
+	for i, m := range messages {
+		var err error
+		if routes[i], err = g.newRoute(m); err != nil {
+			return nil, fmt.Errorf("routes[%d] %q: %w", i, m.GetName(), err)
+		}
+	}
+	return routes, nil
+}
+
+func forwardsOriginalPath(routes []*route) bool {
+	return slices.ContainsFunc(routes, func(r *route) bool { return r.match.original })
 }
 
 func indexOf(routes []*routev3.Route) *routeindex.Index {
@@ -89,6 +102,9 @@ func (v *virtualHost) match(x *exchange) *route {
 		if r.match.matches(x) {
 			return r
 		}
+	}
+	if v.parts != nil {
+		return v.parts.match(x)
 	}
 	return nil
 }

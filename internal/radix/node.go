@@ -104,6 +104,19 @@ func (n *Node[T]) LongestPrefix(path []byte) (key []byte, value T, found bool) {
 	return key, value, found
 }
 
+// Before returns the last key that is less than a key.
+func (n *Node[T]) Before(limit []byte) (key []byte, found bool) {
+	if bytes.Compare(n.key, limit) >= 0 {
+		return nil, false
+	}
+	for _, child := range slices.Backward(n.children) {
+		if key, found = child.Before(limit); found {
+			return key, true
+		}
+	}
+	return n.key, n.value != nil
+}
+
 // Minimum returns the first key.
 func (n *Node[T]) Minimum() (key []byte, value T, found bool) {
 	n.walk(func(k []byte, v T) bool { key, value, found = k, v, true; return true })

@@ -178,3 +178,19 @@ func BenchmarkInsert(b *testing.B) {
 		}
 	})
 }
+
+func TestNode_BeforeIsTheLastSmallerKey(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		txn, limit := New[int]().Txn(), keys.Draw(t, "limit")
+		var want entry
+		for _, key := range rapid.SliceOfN(keys, 0, 20).Draw(t, "keys") {
+			txn.Insert(key, 0)
+			if string(key) < string(limit) && string(key) >= want.key {
+				want = one(key, 0, true)
+			}
+		}
+		if key, found := txn.Root().Before(limit); one(key, 0, found) != want {
+			t.Fatalf("got %q, %t; want %v", key, found, want)
+		}
+	})
+}

@@ -47,6 +47,9 @@ func RouteOf(m *routev3.RouteMatch, weight int) Route {
 	return r
 }
 
+// Prefix returns a text that begins the path of each request that matches, or else its wire.PathHeader.
+func (r Route) Prefix() string { return r.prefix }
+
 // literalOf returns a text that begins every whole match of a regular expression.
 func literalOf(regex string) string {
 	if regex == "" {

@@ -85,6 +85,9 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 	if err != nil {
 		return nil, err
 	}
+	if err := s.checkCatchAll(ctx, e); err != nil {
+		return nil, err
+	}
 	if err := s.checkStable(ctx, e); err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/musterhq/muster/internal/release"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
+	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/upgrade"
 )
 
@@ -52,4 +53,13 @@ func (s *Service) commitBesidePrevious(ctx context.Context, tx *transaction) (*m
 		}
 	}
 	return nil, tx.timedOut(ctx)
+}
+
+// checkCatchAll refuses a write with which the catch-all outgrows the limit of 0.7, while a program of that release needs it.
+func (s *Service) checkCatchAll(ctx context.Context, e *evaluation) error {
+	size, group := e.compiled.CatchAllSize(), e.before.ID()
+	if size <= compile.MaxResource || s.cfg.Compiler.Compiled(group).CatchAllSize() > compile.MaxResource {
+		return nil
+	}
+	return s.requireCurrent(ctx, group, fmt.Sprintf("the routes without a host or with a wildcard host would take %d bytes together, more than %d", size, compile.MaxResource))
 }

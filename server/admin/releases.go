@@ -26,14 +26,19 @@ func (s *Service) checkAdditions(ctx context.Context, after state.Outcome) error
 		if path == "" || path == s.added.In(resourceOf(c.Before)) {
 			continue
 		}
-		what := fmt.Sprintf("%s has %s, which needs release %s", c.Key, path, release.Current)
-		if err := s.cfg.CheckServers(ctx, release.Current); err != nil {
-			return fmt.Errorf("%w: %s on every server: %w", raftstore.ErrRefused, what, err)
-		}
-		if older := s.olderPlanes(after.Group.ID()); len(older) > 0 {
-			return fmt.Errorf("%w: %s; upgrade %s first", raftstore.ErrRefused, what, some(older))
-		}
-		break
+		return s.requireCurrent(ctx, after.Group.ID(), fmt.Sprintf("%s has %s", c.Key, path))
+	}
+	return nil
+}
+
+// requireCurrent refuses what a cause describes while a server, or a connected gateway, agent or relay of the group, is of the previous release.
+func (s *Service) requireCurrent(ctx context.Context, group, cause string) error {
+	what := fmt.Sprintf("%s, which needs release %s", cause, release.Current)
+	if err := s.cfg.CheckServers(ctx, release.Current); err != nil {
+		return fmt.Errorf("%w: %s on every server: %w", raftstore.ErrRefused, what, err)
+	}
+	if older := s.olderPlanes(group); len(older) > 0 {
+		return fmt.Errorf("%w: %s; upgrade %s first", raftstore.ErrRefused, what, some(older))
 	}
 	return nil
 }

@@ -42,6 +42,8 @@ type Resource struct {
 
 	// hidden counts the routes that a virtual host leaves out because others take their requests.
 	hidden int
+	// parts is how many bytes the parts of a divided catch-all have, in its head.
+	parts int
 	// expansion is how many bytes the listener https grows by for Envoys with an older bootstrap.
 	expansion int
 	// separate is the same for the chains of a listener that share their filters only on Envoy 1.40. It counts as compiled size.

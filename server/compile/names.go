@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/musterhq/muster/server/compile/plugin"
+	"github.com/musterhq/muster/wire"
 )
 
 // Names of the resources that every group has, and of things inside them.
@@ -15,7 +16,7 @@ const (
 	// RouteConfig is the name of the one RouteConfiguration.
 	RouteConfig = "muster"
 	// CatchAll is the name of the virtual host that takes what no other takes.
-	CatchAll = RouteConfig + "/*"
+	CatchAll = wire.CatchAll
 	// externalAddress is the header in which Envoy keeps the client's address. No client
 	// can write it.
 	externalAddress = "x-envoy-external-address"

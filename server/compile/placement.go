@@ -170,6 +170,8 @@ func openOrder(l tier, order string) []byte {
 type node struct {
 	host, path string
 	places     []*placement
+	// takesAll is set if one of places matches every request, so that no route of a wider host is reached.
+	takesAll bool
 }
 
 // edited returns the node with placements replaced, added and, where the edit
@@ -192,7 +194,9 @@ func (n *node) edited(edits map[string]*placement) *node {
 		}
 		places = append(places, old)
 	}
-	return &node{n.host, n.path, append(places, added...)}
+	places = append(places, added...)
+	takesAll := slices.ContainsFunc(places, func(p *placement) bool { return !p.conditional && p.pattern == pattern{literal: "/"} })
+	return &node{n.host, n.path, places, takesAll}
 }
 
 func byOrder(p, q *placement) int { return strings.Compare(p.order, q.order) }

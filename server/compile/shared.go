@@ -296,6 +296,13 @@ func (t *txn) rawResource(key resource.Key, x *musterv1.XdsResource) {
 		Body:    x.GetResource().GetValue(),
 		Origins: []resource.Key{key},
 	}
+	if r.isPart() {
+		t.problem(key, resource.Problem{
+			Path: "name", Code: resource.CodeConflict, Hint: "give it another name",
+			Message: "names that begin with " + wire.CatchAllPartPrefix + " are reserved for the parts of the catch-all virtual host",
+		})
+		return
+	}
 	if r.TypeURL == wire.VirtualHostType {
 		r.View = ViewDelta
 	}

@@ -37,6 +37,8 @@ type requestTrace struct {
 	req   routing.Request
 	match routing.Match
 	out   *musterv1.TraceRequestResponse
+	// catchAll is the undivided form.
+	catchAll *Resource
 	// preflighted is set once a cors plugin has responded.
 	preflighted bool
 }
@@ -56,7 +58,8 @@ func (c *Compiled) Trace(v state.View, req routing.Request, matcher routing.Matc
 	if routes == nil {
 		return nil, errors.New("the group has no route configuration")
 	}
-	if t.match, err = matcher(routing.Config{Listener: listener.Body, RouteConfiguration: routes.Body, VirtualHosts: c.virtualHosts}, req); err != nil {
+	t.catchAll = c.undividedCatchAll()
+	if t.match, err = matcher(routing.Config{Listener: listener.Body, RouteConfiguration: routes.Body, VirtualHosts: t.virtualHosts}, req); err != nil {
 		return nil, err
 	}
 	t.out.Ssl, t.out.Path = sslOfSecret(t.match.Certificate), t.match.Path
@@ -179,14 +182,21 @@ func (c *Compiled) rawListenerOn(port uint16) (found *Resource) {
 }
 
 // virtualHosts yields those of the route configuration, raw ones last.
-func (c *Compiled) virtualHosts(yield func(string, []byte) bool) {
+func (t *requestTrace) virtualHosts(yield func(string, []byte) bool) {
 	prefix, stopped := outKey(Key{wire.VirtualHostType, RouteConfig + "/"}), false
 	visit := func(_ []byte, r *Resource) bool {
-		stopped = stopped || !yield(r.Name, r.Body)
+		stopped = stopped || (!r.isPart() && !yield(r.Name, t.undivided(r).Body))
 		return stopped
 	}
-	c.out.Root().WalkPrefix(prefix, visit)
-	c.raw.Root().WalkPrefix(prefix, visit)
+	t.Compiled.out.Root().WalkPrefix(prefix, visit)
+	t.raw.Root().WalkPrefix(prefix, visit)
+}
+
+func (t *requestTrace) undivided(host *Resource) *Resource {
+	if host.Name == CatchAll {
+		return t.catchAll
+	}
+	return host
 }
 
 // routed explains a request that reaches the routes.
@@ -196,7 +206,7 @@ func (t *requestTrace) routed() error {
 		return nil
 	}
 	first := t.match.Routes[0]
-	vhost := t.effective(Key{wire.VirtualHostType, t.match.VirtualHost})
+	vhost := t.undivided(t.effective(Key{wire.VirtualHostType, t.match.VirtualHost}))
 	var service *musterv1.Service
 	var route *musterv1.Route
 	raw := len(vhost.Origins) > 0 && vhost.Origins[0].Kind == musterv1.Kind_KIND_XDS_RESOURCE

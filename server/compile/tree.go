@@ -68,10 +68,10 @@ func (t *treeTxn) set(l tier, p, old *placement) { t.edit(l, p.pattern, p.order,
 func (t *treeTxn) remove(l tier, p *placement) { t.edit(l, p.pattern, p.order, nil, p) }
 
 // commit applies the edits. It returns the new tree, the nodes of exact hosts
-// whose virtual hosts may differ, and whether the catch-all may.
-func (t *treeTxn) commit() (after tree, dirty map[place]struct{}, catchAll bool) {
+// whose virtual hosts may differ, and the edited keys of catchAll.
+func (t *treeTxn) commit() (after tree, dirty map[place]struct{}, edited [][]byte) {
 	if len(t.edits) == 0 {
-		return t.tree, nil, false
+		return t.tree, nil, nil
 	}
 	exact, byPath, open, all := t.exact.Txn(), t.byPath.Txn(), t.open.Txn(), t.tree.catchAll.Txn()
 	for _, at := range slices.SortedFunc(maps.Keys(t.edits), comparePlaces) {
@@ -87,16 +87,17 @@ func (t *treeTxn) commit() (after tree, dirty map[place]struct{}, catchAll bool)
 		}
 		change(open, openKey(at.tier, at.path), at, edits)
 		for order, p := range edits {
+			key := openOrder(at.tier, order)
 			if p == nil {
-				all.Delete(openOrder(at.tier, order))
+				all.Delete(key)
 			} else {
-				all.Insert(openOrder(at.tier, order), p)
+				all.Insert(key, p)
 			}
+			edited = append(edited, key)
 		}
 	}
 	after = tree{exact.Commit(), byPath.Commit(), open.Commit(), all.Commit()}
-	dirty, catchAll = t.reach(after)
-	return after, dirty, catchAll
+	return after, t.reach(after), edited
 }
 
 // change edits one node and returns it, nil when nothing is left of it.
@@ -114,20 +115,21 @@ func change(txn *radix.Txn[*node], key []byte, at place, edits map[string]*place
 	return n
 }
 
+// visitsPerBuild is about how many nodes can be passed over in the time that building one's virtual host takes.
+const visitsPerBuild = 64
+
 // reach finds the nodes whose virtual hosts the edits may change, or returns all of them if
 // the search would cost more than building every virtual host.
-func (t *treeTxn) reach(after tree) (dirty map[place]struct{}, catchAll bool) {
-	dirty = map[place]struct{}{}
+func (t *treeTxn) reach(after tree) map[place]struct{} {
+	dirty := map[place]struct{}{}
 	budget := max(64, after.exact.Len())
+	free := visitsPerBuild * budget
 	if t.exact.Len() == 0 {
 		budget = -1 // all are new
 	}
 	for at, edits := range t.edits {
 		if budget < 0 {
 			break
-		}
-		if !isExact(at.tier) {
-			catchAll = true
 		}
 		placements := slices.Clone(t.gone[at])
 		for _, p := range edits {
@@ -136,6 +138,10 @@ func (t *treeTxn) reach(after tree) (dirty map[place]struct{}, catchAll bool) {
 			}
 		}
 		mark := func(_ []byte, n *node) bool {
+			if n.takesAll && free > 0 { // it inherits nothing
+				free--
+				return false
+			}
 			budget--
 			if n.path == at.path || strings.HasPrefix(at.path, n.path+"/") {
 				dirty[place{n.host, n.path}] = struct{}{}
@@ -176,12 +182,10 @@ func (t *treeTxn) reach(after tree) (dirty map[place]struct{}, catchAll bool) {
 		for at := range t.edits {
 			if isExact(at.tier) {
 				dirty[at] = struct{}{}
-			} else {
-				catchAll = true
 			}
 		}
 	}
-	return dirty, catchAll
+	return dirty
 }
 
 // withAllNodes adds the nodes of all exact hosts to a set, which may be nil.

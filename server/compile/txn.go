@@ -417,7 +417,7 @@ func (t *txn) commit() (*Compiled, Delta, resource.Problems) {
 		if next.raw.Len() > 0 {
 			t.clashes(next, key)
 		}
-		if after != nil && len(after.Body) > after.maxSize() {
+		if after.isOversized() {
 			next.large = append(next.large, key)
 			t.tooLarge(before, after)
 		}

@@ -82,8 +82,10 @@ func newVirtualHost(name string, common commonRoutes, size, routes int, domains 
 		origins:  make([]resource.Key, 0, 2*routes),
 		seen:     make(map[resource.Key]struct{}, 2*routes),
 	}
-	v.body = protowire.AppendTag(v.body, virtualHostNameField, protowire.BytesType)
-	v.body = protowire.AppendString(v.body, name)
+	if name != "" { // a part of the catch-all has none
+		v.body = protowire.AppendTag(v.body, virtualHostNameField, protowire.BytesType)
+		v.body = protowire.AppendString(v.body, name)
+	}
 	for _, d := range domains {
 		v.body = protowire.AppendTag(v.body, virtualHostDomainsField, protowire.BytesType)
 		v.body = protowire.AppendString(v.body, d)
@@ -191,7 +193,7 @@ func (t tree) nodeHost(n *node, common commonRoutes) Resource {
 	}
 	v := newVirtualHost(virtualHostName(n.host, n.path), common, size, len(n.places), nodeDomains(n.host, n.path)...)
 	for _, l := range tiersOf(n.host) {
-		if !isExact(l) && t.open.Len() == 0 {
+		if !isExact(l) && (t.open.Len() == 0 || n.takesAll) {
 			break
 		}
 		for _, p := range t.gather(l, n.path) {
@@ -213,40 +215,13 @@ func nodeDomains(host, path string) []string {
 	return []string{at, at + "/", at + "/*"}
 }
 
-// catchAllHost builds the virtual host for everything that no node takes.
-func (t tree) catchAllHost(common commonRoutes) Resource {
-	var size int
-	places := make([]*placement, 0, t.catchAll.Len())
-	t.catchAll.Root().Walk(func(_ []byte, p *placement) bool {
-		size += max(len(p.body), len(p.open)) + 8
-		places = append(places, p)
-		return false
-	})
-	v := newVirtualHost(CatchAll, common, size, len(places), "*")
-	var at tier
-	for _, p := range places {
-		if p.tier != at {
-			v.shadow.forget()
-			at = p.tier
-		}
-		if p.open != nil {
-			v.add(p, p.open)
-		} else {
-			v.add(p, p.body)
-		}
-	}
-	if at != "" {
-		v.shadow.forget()
-	}
-	return v.finish()
-}
-
 // compileTree commits the tree and rebuilds the virtual hosts that may differ.
 func (t *txn) compileTree() {
-	after, dirty, catchAll := t.tree.commit()
+	after, dirty, open := t.tree.commit()
 	t.after, t.redirect = after, t.globalRedirect()
-	if t.redirect != t.from.redirect || t.keepsSlashes != t.from.keepsSlashes {
-		dirty, catchAll = after.withAllNodes(dirty), true
+	commonChanged := t.redirect != t.from.redirect || t.keepsSlashes != t.from.keepsSlashes
+	if commonChanged {
+		dirty = after.withAllNodes(dirty)
 	}
 	common := commonRoutes{first: t.redirect, notFound: t.notFound()}
 	for _, at := range slices.SortedFunc(maps.Keys(dirty), comparePlaces) {
@@ -260,9 +235,7 @@ func (t *txn) compileTree() {
 		r.Key, r.View = key, ViewDelta
 		t.put(r)
 	}
-	if catchAll || t.start {
-		r := after.catchAllHost(common)
-		r.Key, r.View = Key{wire.VirtualHostType, CatchAll}, ViewDelta
-		t.put(r)
+	if len(open) > 0 || commonChanged || t.start {
+		t.compileCatchAll(open, common)
 	}
 }

@@ -307,7 +307,7 @@ func largeBodies(snap *snapshot.Snapshot, delta compile.Delta) map[compile.Key][
 		if len(r.Body) < largeBody || r.View == compile.ViewSotW { // that view is built on demand
 			continue
 		}
-		if served, ok := snap.Set(r.TypeURL, snapshot.View{Client: r.View}).Get(r.Name); ok {
+		if served, ok := snap.Set(r.TypeURL, snapshot.View{Client: r.View, Parts: true}).Get(r.Name); ok {
 			bodies[r.Key] = served.Body
 		}
 	}

@@ -79,7 +79,7 @@ func (p *Publisher) TraceRefusalOf(group, node string, refused *musterv1.Refusal
 // is set if it is not the same on both.
 func findResource(snap *snapshot.Snapshot, node, typeURL, name string) (r *snapshot.Resource, differs bool) {
 	for _, client := range []compile.View{compile.ViewDelta, compile.ViewSotW, compile.ViewGRPC} {
-		view := snapshot.View{Client: client}
+		view := snapshot.View{Client: client, Parts: wire.IsCatchAllPart(name)}
 		own, _ := snap.For(node).Set(typeURL, view).Get(name)
 		stable, _ := snap.Set(typeURL, view).Get(name)
 		r, differs = cmp.Or(r, own, stable), differs || !own.SameContent(stable)

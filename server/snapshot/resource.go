@@ -43,6 +43,7 @@ type Resource struct {
 	unbumped  *Resource
 	sourced   atomic.Pointer[sourcedBody] // a cache
 	converted atomic.Pointer[Resource]    // a cache
+	joined    atomic.Pointer[joined]      // a cache
 }
 
 // Any returns the encoded google.protobuf.Any of the resource.

@@ -31,6 +31,9 @@ type Set struct {
 	first  uint64
 	filled bool
 
+	// hadParts is set once the set has had a part of the catch-all.
+	hadParts bool
+
 	fingerprint, names fingerprint
 	digest             wire.Digest
 	past               []pastSet // of earlier sets of the lineage, oldest first
@@ -394,6 +397,7 @@ func (e *edit) insert(r *Resource) {
 // index adds a resource that the indexes do not have, as changed at a revision.
 func (e *edit) index(r *Resource, rev uint64) {
 	e.byName.Insert([]byte(r.Name), r)
+	e.set.hadParts = e.set.hadParts || strings.Contains(r.Name, wire.CatchAllPartPrefix) // relayed names have it further back
 	if !e.set.filled {
 		e.set.first, e.set.filled = r.Rev, true
 	}
@@ -420,7 +424,9 @@ func (e *edit) bump(view compile.View) *Resource {
 	_, r, ok := it.Next()
 	for n := 0; ok && n < bumpCandidates; n++ {
 		own := r.view == view
-		if len(r.content) == wire.ContentLen && (least == nil || own && least.view != view ||
+		// Of a divided catch-all, Envoys would get all for the head, and nothing for a part.
+		divided := e.set.hadParts && wire.InCatchAll(r.TypeURL, r.Name)
+		if !divided && len(r.content) == wire.ContentLen && (least == nil || own && least.view != view ||
 			own == (least.view == view) && len(r.Body) < len(least.Body)) {
 			least = r
 		}

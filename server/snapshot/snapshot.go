@@ -64,6 +64,8 @@ type View struct {
 	Watch uint8
 	// Relay: the client is a relay, which gets the resources of all views as wire.RelayedType.
 	Relay bool
+	// Parts: the client gets a large catch-all as it is compiled, and not undivided.
+	Parts bool
 	// Sources is where the data plane asks for resources that others refer to, if it does
 	// not use ADS.
 	Sources compile.Sources
@@ -311,8 +313,10 @@ func (s *Snapshot) Set(typeURL string, view View) *Set {
 	switch {
 	case typeURL == wire.ManifestType:
 		return s.manifest(view)
-	case typeURL == wire.RelayedType && view.Relay:
+	case typeURL == wire.RelayedType && view.Relay && view.Parts:
 		return s.relayedSet()
+	case typeURL == wire.RelayedType && view.Relay:
+		return s.relayedUndivided()
 	case typeURL == wire.RuntimeType && view.Draw != 0:
 		return s.runtimeLayers(view)
 	case typeURL == wire.StagedType:
@@ -323,6 +327,9 @@ func (s *Snapshot) Set(typeURL string, view View) *Set {
 		return s.empty
 	}
 	set := k.view(view.Client)
+	if typeURL == wire.VirtualHostType && !view.Parts {
+		set = set.undivided()
+	}
 	switch {
 	case view.Sources != (compile.Sources{}) && compile.HasSources(typeURL):
 		from := view.Sources

@@ -22,7 +22,7 @@ const maxVariants = 64
 // elsewhere, have other files, or do not use ADS.
 type variants struct {
 	mu   sync.Mutex
-	sets map[any]*Set // by compile.ListenOptions, compile.Sources, agentVariant, convertedVariant, envoyVariant, httpsVariant, limitsVariant, markedVariant, trafficVariant and file of roots
+	sets map[any]*Set // by compile.ListenOptions, compile.Sources, agentVariant, convertedVariant, envoyVariant, httpsVariant, limitsVariant, markedVariant, trafficVariant, undividedVariant and file of roots
 	// newest is the result of Set.Newest; nil before the first call.
 	newest []*Resource
 	// crossings are results of Set.crossing.
@@ -291,7 +291,7 @@ type manifests struct {
 // Manifest returns the list of what the snapshot consists of in a view.
 func (s *Snapshot) Manifest(view View) *musterv1.Manifest {
 	if view.Relay && s.upstreamManifest != nil {
-		return s.upstreamManifest
+		return s.passedOn(view)
 	}
 	m := &musterv1.Manifest{Epoch: s.version.Epoch, Revision: s.version.Revision, Group: s.group, GroupCreatedAt: s.created}
 	types := s.Types()
@@ -309,6 +309,9 @@ func (s *Snapshot) Manifest(view View) *musterv1.Manifest {
 	}
 	if rollout, _ := s.Side(); rollout != 0 && !view.Relay {
 		m.Types = append(m.Types, s.counting()...)
+	}
+	if view.Relay && view.Parts {
+		s.addUndividedManifest(m)
 	}
 	if s.sign != nil {
 		s.sign(m)

@@ -35,6 +35,7 @@ func checkHeldGroup(n *corev3.Node, group string, has, served wire.Version) erro
 func clientOf(node *corev3.Node, delta bool) (session.Client, error) {
 	c := session.Client{Agent: agentOf(node), Delta: delta}
 	c.Version, _ = wire.ParseRevision(metadata(node, wire.MetadataVersion))
+	c.View.Parts = delta && slices.Contains(node.GetClientFeatures(), wire.CatchAllParts)
 	switch name := node.GetUserAgentName(); {
 	case name == "envoy":
 		c.Family, c.View.Envoy = session.Envoy, true

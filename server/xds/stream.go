@@ -47,7 +47,9 @@ type stream struct {
 	started float64
 	// successor: the client has the feature wire.Successor.
 	successor bool
-	claims    *Stream // who the client says it is; nil before its first request
+	// previousRelay: the client is a relay or agent that needs the catch-all undivided.
+	previousRelay bool
+	claims        *Stream // who the client says it is; nil before its first request
 
 	// woken: there is work for the pool. Whoever releases mu looks at it.
 	woken  atomic.Bool
@@ -215,7 +217,7 @@ func (st *stream) begin(b []byte) error {
 	if err != nil {
 		return err
 	}
-	c.OnlyType = st.only
+	c.OnlyType, st.previousRelay = st.only, c.View.Relay && !c.View.Parts
 	if agent, is := st.srv.cfg.Observer.(agentObserver); is {
 		c.AgentAt, c.View.Agent = agent.LastTarget(), c.View.Envoy
 	}
@@ -299,6 +301,9 @@ func (st *stream) begin(b []byte) error {
 // admit returns an error if the data plane may not have a snapshot, which may be nil: the group that it
 // was authorised for may have been replaced by another of the same id.
 func (st *stream) admit(snap *snapshot.Snapshot) error {
+	if err := st.admitPrevious(snap); err != nil {
+		return err
+	}
 	if snap == nil || st.srv.cfg.Admit == nil || snap.GroupCreated().Equal(st.created) {
 		return nil
 	}

@@ -161,15 +161,17 @@ func TestUpgrade_BehaviourOnThePreviousGateway(t *testing.T) {
 }
 
 // startGatewayProgram is startGateway for the gateway of a binary.
-func (s *site) startGatewayProgram(t testing.TB, binary, group string) *plane {
+func (s *site) startGatewayProgram(t testing.TB, binary, group string, flags ...string) *plane {
 	t.Helper()
 	port := planePorts(t)
 	p := &plane{name: "gateway", id: fmt.Sprint("gateway-", port[0]), gate: behaviour.Gate{
 		HTTP: loopback(port[0]), HTTPS: loopback(port[1]), Log: filepath.Join(t.TempDir(), "access.log"), Metrics: "http://" + loopback(port[2]) + "/metrics",
 	}}
-	process, err := control.Start("sh", "-c", `exec "$@" >"$0"`, p.gate.Log, binary,
+	process, err := control.Start("sh", append([]string{
+		"-c", `exec "$@" >"$0"`, p.gate.Log, binary,
 		"gateway", "--group", group, "--node-id", p.id, "--servers", s.XDSAddr(), "--drain-time", "1s", "--log-level", "warn",
-		"--http-addr", p.gate.HTTP, "--https-addr", p.gate.HTTPS, "--ops-addr", loopback(port[2]))
+		"--http-addr", p.gate.HTTP, "--https-addr", p.gate.HTTPS, "--ops-addr", loopback(port[2]),
+	}, flags...)...)
 	if err != nil {
 		t.Fatal(err)
 	}
