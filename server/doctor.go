@@ -60,7 +60,9 @@ func (d doctorService) Diagnose(ctx context.Context, _ *musterv1.DiagnoseRequest
 		f.Groups = append(f.Groups, g)
 		visible[g.ID()], f.Relays[g.ID()] = true, relaysOf(g.ID())
 		f.Upstreams = append(f.Upstreams, s.upstreamFacts(g.ID()))
-		f.UpgradeChanges[g.ID()] = s.pub.Report(g.ID()).GetUpgradeChanges()
+		if f.UpgradeChanges[g.ID()] = s.pub.UnreportedChanges(g); len(f.UpgradeChanges[g.ID()]) == 0 {
+			f.UpgradeChanges[g.ID()] = s.pub.Report(g.ID()).GetUpgradeChanges()
+		}
 		f.SecretsUnchecked = f.SecretsUnchecked || (!secretsChecked && refersToSecrets(g))
 		for e := range g.View().All(musterv1.Kind_KIND_SSL) {
 			f.Ssls[g.ID()] = append(f.Ssls[g.ID()], e.Served())

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/internal/testseed"
 	"github.com/musterhq/muster/wire"
@@ -31,17 +30,14 @@ func (ps partsOf) part(name string) named {
 }
 
 // changing returns the head and some parts.
-func (ps partsOf) changing(t *testing.T, names ...string) []named {
-	t.Helper()
+func (ps partsOf) changing(names ...string) []named {
 	var digest wire.Digest
 	for name := range ps {
 		digest.Add(wire.PartDigest(wire.CatchAllPartPrefix+name, pack(ps.part(name).msg).GetValue()))
 	}
-	head := &routev3.VirtualHost{}
-	if err := proto.Unmarshal(wire.SealHead(pack(catchAll().msg).GetValue(), digest), head); err != nil {
-		t.Fatal(err)
-	}
-	all := []named{res(wire.CatchAll, head)}
+	head := catchAll()
+	head.msg.ProtoReflect().SetUnknown(wire.SealHead(nil, digest)) // which keeps its bytes
+	all := []named{head}
 	for _, name := range names {
 		all = append(all, ps.part(name))
 	}
@@ -79,7 +75,7 @@ func TestCatchAll_PartsRouteAsTheUndividedForm(t *testing.T) {
 				parts[name] = append(parts[name], responding(405+r.IntN(190), match()))
 			}
 		}
-		divided.apply(parts.changing(t, slices.Collect(maps.Keys(changed))...)...)
+		divided.apply(parts.changing(slices.Collect(maps.Keys(changed))...)...)
 		var routes []string
 		for _, name := range slices.Sorted(maps.Keys(parts)) {
 			routes = append(routes, parts[name]...)
@@ -108,14 +104,14 @@ func TestCatchAll_NoPartServesWithoutTheOthers(t *testing.T) {
 		update  []named
 		refusal string
 	}{
-		"a part is refused": {unsupported.changing(t, "1", "2"), wire.CatchAllPartPrefix + `1": routes[0]`},
-		"a part is missing": {guarded.changing(t, "2"), "its parts are not those that its seal names"},
+		"a part is refused": {unsupported.changing("1", "2"), wire.CatchAllPartPrefix + `1": routes[0]`},
+		"a part is missing": {guarded.changing("2"), "its parts are not those that its seal names"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, before := range []struct {
 				resources  []named
 				old, admin int
-			}{{old.changing(t, "1"), 201, 404}, {nil, 503, 503}} {
+			}{{old.changing("1"), 201, 404}, {nil, 503, 503}} {
 				l := newLab(t, before.resources...)
 				if why := l.refuses(c.update...); !strings.Contains(why, c.refusal) {
 					t.Errorf("the refusal is %s", why)

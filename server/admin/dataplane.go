@@ -48,7 +48,7 @@ func (s *inspector) GetDataPlane(ctx context.Context, req *musterv1.GetDataPlane
 	for _, n := range dp.GetUpstreamHealth().GetDown() {
 		n.ClusterDisplayName = names.Instead(n.GetCluster())
 	}
-	resp := &musterv1.GetDataPlaneResponse{DataPlane: dp, Relays: relaysOnWay(dp, s.cfg.Fleet.Relays(g.ID())), Withheld: s.cfg.Compiler.Withheld(g.ID())}
+	resp := &musterv1.GetDataPlaneResponse{DataPlane: dp, Relays: relaysOnWay(dp, s.cfg.Fleet.Relays(g.ID())), Withheld: s.withheld(g)}
 	resp.ServerVersion, _, _ = s.cfg.PeerInfo(dp.GetServer())
 	compareConfiguration(g, resp)
 	return resp, nil

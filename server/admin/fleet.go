@@ -64,7 +64,7 @@ func (s *Service) ListDataPlanes(ctx context.Context, req *musterv1.ListDataPlan
 		DataPlanes:    s.planesOf(g, opts),
 		GroupRevision: g.Revision(),
 		Relays:        s.cfg.Fleet.Relays(g.ID()),
-		Withheld:      s.cfg.Compiler.Withheld(g.ID()),
+		Withheld:      s.withheld(g),
 		TurnedAway:    s.turnedAway(ctx, g),
 		Shortfalls:    s.shortfalls(g),
 

@@ -181,6 +181,8 @@ const (
 
 func (fakeCompiler) Withheld(string) string { return "" }
 
+func (fakeCompiler) UnreportedChanges(*state.Group) upgrade.Changes { return nil }
+
 func (fakeCompiler) UpgradeChanges(g *state.Group, compiled upgrade.Compilations) upgrade.Changes {
 	return upgrade.Check(g, compiled)
 }

@@ -61,6 +61,8 @@ type Compiler interface {
 	Report(group string) *musterv1.CompileReport
 	// UpgradeChanges is [upgrade.Check], at the cost of what has changed since the group's last check.
 	UpgradeChanges(*state.Group, upgrade.Compilations) upgrade.Changes
+	// UnreportedChanges returns the changes of a state that Report and Withheld do not describe yet.
+	UnreportedChanges(*state.Group) upgrade.Changes
 	// Withheld returns why this server does not serve the newest revision of a group; empty
 	// when it does.
 	Withheld(group string) string

@@ -61,7 +61,7 @@ func (s *Service) hasLeader() bool {
 func (s *Service) summarize(groups []*state.Group) []*musterv1.GroupSummary {
 	summaries := make([]*musterv1.GroupSummary, len(groups))
 	for i, g := range groups {
-		summary := &musterv1.GroupSummary{Group: shown(g.Meta()), Withheld: s.cfg.Compiler.Withheld(g.ID()), Rollout: briefRollout(g)}
+		summary := &musterv1.GroupSummary{Group: shown(g.Meta()), Withheld: s.withheld(g), Rollout: briefRollout(g)}
 		if info, ok := g.RevisionInfo(g.Revision()); ok {
 			summary.Group.ChangedAt = info.GetCommittedAt()
 			summary.LastChange, summary.ChangedObjects = withFirstChanges(info, summaryChanges), uint32(len(info.GetChanges()))

@@ -86,6 +86,14 @@ func (s *Service) checkUpgrade(ctx context.Context, e *evaluation) error {
 	return nil
 }
 
+// withheld returns why this server does not serve a state of a group, or will not; empty if there is no such reason.
+func (s *Service) withheld(g *state.Group) string {
+	if changes := s.cfg.Compiler.UnreportedChanges(g); changes.Withhold(g) {
+		return changes.Why()
+	}
+	return s.cfg.Compiler.Withheld(g.ID())
+}
+
 // markOfNewGroup returns the release to which a new group counts as upgraded. It is 0 while a mark would end a way back:
 // the cluster has groups, and the previous release can read them.
 func (s *Service) markOfNewGroup(ctx context.Context, st *state.State) uint32 {

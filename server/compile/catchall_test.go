@@ -45,8 +45,10 @@ func (r openRoutes) change(t *testing.T, present map[int]bool) (put []*musterv1.
 			delete(present, id)
 		}
 	}
-	text += r.pick("", "", "", "settings: {keep_escaped_slashes: true}", "settings: {keep_escaped_slashes: false}",
-		"global_rules: [{id: g, plugins: {redirect: {http_to_https: true}}}]", "global_rules: [{id: g, plugins: {}}]")
+	text += r.pick("", "", "", "settings: {keep_escaped_slashes: true}\n", "settings: {keep_escaped_slashes: false}\n")
+	if r.distinct { // the model of Envoy knows no redirects
+		text += r.pick("", "", "global_rules: [{id: g, plugins: {redirect: {http_to_https: true}}}]", "global_rules: [{id: g, plugins: {}}]")
+	}
 	return stored(t, text), remove
 }
 
@@ -84,6 +86,9 @@ func TestCatchAll_PartsFollowChangesAndJoinToTheUndividedForm(t *testing.T) {
 			if len(joined) != compiled.CatchAllSize() || distinct && !bytes.Equal(joined, reference) {
 				t.Fatalf("seed %d, step %d: the parts join to %d bytes, which count as %d, and are not the %d of the undivided form",
 					testseed.Value(), step, len(joined), compiled.CatchAllSize(), len(reference))
+			}
+			if distinct {
+				continue
 			}
 			got, want := newTable(t, withCatchAll(client, joined)), newTable(t, withCatchAll(client, reference))
 			for _, req := range someRequests() {

@@ -20,6 +20,15 @@ func (p *Publisher) UpgradeChanges(st *state.Group, compiled upgrade.Compilation
 	return upgrade.CheckSince(since, st, compiled)
 }
 
+// UnreportedChanges returns the changes of a state that is neither served nor withheld yet, as after a restore. Until then, Report
+// and Withheld describe an earlier state.
+func (p *Publisher) UnreportedChanges(st *state.Group) upgrade.Changes {
+	if upgrade.Marked(st) || p.Withheld(st.ID()) != "" || p.servesVersionOf(st) {
+		return nil
+	}
+	return p.UpgradeChanges(st, nil).Named(st, maxReported)
+}
+
 // checkUpgrade adds the changes of the upgrade check to the report on a state, and returns an error if they withhold it. pub is
 // what the state would be published as, or nil.
 func (p *Publisher) checkUpgrade(g *group, next *state.Group, pub *publication, report *musterv1.CompileReport) error {

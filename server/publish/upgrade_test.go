@@ -58,6 +58,22 @@ func TestPublish_WithholdsAnOldGroupUntilItIsAccepted(t *testing.T) {
 	p.awaiting()
 }
 
+// Status must not call a group unchanged only because the publisher has yet to reach it.
+func TestUnreportedChanges_LastUntilTheGroupIsWithheld(t *testing.T) {
+	p := newHarness(t)
+	p.apply(createOld("old"), commit("old", put(serviceOf("a", 1))))
+	g, _ := p.pub.cfg.Store.State().Group("old")
+	if changes := p.pub.UnreportedChanges(g); !changes.Withhold(g) {
+		t.Errorf("before the publisher runs: %v", changes)
+	}
+	p.run()
+	p.ready()
+	testwait.Until(t, "the group is withheld", func() bool { return p.pub.Withheld("old") != "" })
+	if changes := p.pub.UnreportedChanges(g); len(changes) > 0 {
+		t.Errorf("after its report: %v", changes)
+	}
+}
+
 func TestPublish_ChecksEachRevisionOfAnAcceptedGroup(t *testing.T) {
 	p := newHarness(t)
 	p.apply(createOld("g"), accept("g"), commit("g", put(serviceOf("a", 1))))

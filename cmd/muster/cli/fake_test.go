@@ -277,6 +277,8 @@ func (onDemand) Trial(_ context.Context, _ compile.Limit, _ *compile.Compiled, b
 	return compiled, problems, nil
 }
 
+func (onDemand) UnreportedChanges(*state.Group) upgrade.Changes { return nil }
+
 func (onDemand) UpgradeChanges(g *state.Group, compiled upgrade.Compilations) upgrade.Changes {
 	return upgrade.Check(g, compiled)
 }
