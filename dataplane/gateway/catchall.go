@@ -69,6 +69,10 @@ type routeParts struct {
 	originalPaths int
 }
 
+func newRouteParts() *routeParts {
+	return &routeParts{byName: radix.New[*routePart](), byPrefix: radix.New[[]partRoute]()}
+}
+
 // with returns the parts after a change. It costs O(changed routes + others with their prefixes).
 func (ps *routeParts) with(changed []*routePart, removed []string) *routeParts {
 	next, byName := *ps, ps.byName.Txn()
@@ -173,7 +177,7 @@ func (c *change) compileParts(compiled map[string]*virtualHost, names []string) 
 	if head == nil || !sealed {
 		return
 	}
-	parts := &routeParts{byName: radix.New[*routePart](), byPrefix: radix.New[[]partRoute]()}
+	parts := newRouteParts()
 	if before, found := c.old.vhosts.Get([]byte(wire.CatchAll)); found && before.parts != nil {
 		parts = before.parts
 	}

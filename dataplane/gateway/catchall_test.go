@@ -126,3 +126,38 @@ func TestCatchAll_NoPartServesWithoutTheOthers(t *testing.T) {
 		t.Errorf("a part alone: %s", why)
 	}
 }
+
+func BenchmarkCatchAll_Match(b *testing.B) {
+	const routes, perPart = 20000, 16
+	g := &Gateway{filterTypes: filterTypes()}
+	g.checker = newChecker(g.filterTypes)
+	var all []string
+	for i := range routes {
+		all = append(all, responding(200, fmt.Sprintf(`"prefix":"/api/s%d/"`, i)))
+	}
+	all = append(all, responding(404, `"prefix":"/"`))
+	whole, err := g.decodeVirtualHost(pack(catchAll(all...).msg))
+	if err != nil {
+		b.Fatal(err)
+	}
+	var parts []*routePart
+	for chunk := range slices.Chunk(all, perPart) {
+		name := fmt.Sprintf("%08d", len(parts))
+		p, err := g.decodePart(name, pack(partsOf{name: chunk}.part(name).msg))
+		if err != nil {
+			b.Fatal(err)
+		}
+		parts = append(parts, p)
+	}
+	for name, host := range map[string]*virtualHost{"undivided": whole, "parts": {parts: newRouteParts().with(parts, nil)}} {
+		b.Run(name, func(b *testing.B) {
+			x := &exchange{path: "/api/s12345/orders/7"}
+			b.ReportAllocs()
+			for b.Loop() {
+				if host.match(x).direct.status != http.StatusOK {
+					b.Fatal("another route matches")
+				}
+			}
+		})
+	}
+}

@@ -164,3 +164,12 @@ func TestCatchAll_ARawResourceCannotBeAPart(t *testing.T) {
 		t.Errorf("served is %t; the report is %s", served, s.report())
 	}
 }
+
+func TestCatchAll_TwentyThousandUsualRoutesFitTheDefaultLimit(t *testing.T) {
+	const format = "host: '*.example.com', uris: [/s%[2]d, /s%[2]d/*], plugins: {key-auth: {}, cors: {}}"
+	few, many := serve(t, routesUnder(format, 100)).compiled, serve(t, routesUnder(format, 300)).compiled
+	size, limit := 100*(many.Size()-few.Size()), few.DefaultLimit()+100*(many.DefaultLimit()-few.DefaultLimit())
+	if size > limit {
+		t.Errorf("they take %d bytes of %d", size, limit)
+	}
+}

@@ -38,7 +38,7 @@ const (
 // small ones that multiply. No fixed limit does both.
 const (
 	defaultBase      = 32 << 20
-	defaultPerObject = 8 << 10
+	defaultPerObject = 12 << 10
 	defaultPerByte   = 4
 	defaultMax       = 2 << 30
 	// defaultPerSsl is room for what the shards of API keys add to an ssl's filter chains, for clients and for proxies.

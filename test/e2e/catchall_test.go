@@ -37,7 +37,7 @@ func TestCatchAll_TwentyThousandRoutes(t *testing.T) {
 	planes := []*plane{below.startGatewayProgram(t, muster, "default"), s.startEnvoy(t, "default", envoys[0])}
 	s.awaitSynced(t, len(planes))
 	for _, write := range []struct{ routes, text string }{{pathRoutes(0, 20000, "a"), "a"}, {pathRoutes(19999, 20000, "b"), "b"}} {
-		cli(write.routes, "apply", "-f", "-", "--wait", "--timeout", "5m")
+		cli(write.routes, "apply", "-f", "-", "--wait", "--timeout", "5m", "--request-timeout", "5m")
 		awaitResponse(t, "x.test/s19999/x", http.StatusOK, write.text, planes...)
 		for _, p := range planes {
 			for url, want := range map[string]int{"x.test/s19998/x": http.StatusUnauthorized, "x.test/s20000": http.StatusNotFound} {

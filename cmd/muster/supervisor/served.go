@@ -27,7 +27,7 @@ func (s *selection[V]) update(snap *snapshot.Snapshot, typeURL string, selects f
 	if s.found == nil {
 		s.found = map[string]V{}
 	}
-	next := snap.Set(typeURL, snapshot.View{Client: compile.ViewDelta})
+	next := snap.Set(typeURL, snapshot.View{Client: compile.ViewDelta, Parts: true})
 	for name, r := range next.Changes(s.set) {
 		delete(s.found, name)
 		if r != nil {
