@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/known/anypb"
 
+	"github.com/musterhq/muster/internal/protowalk"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
 )
@@ -101,23 +102,18 @@ func (a acceptance) message(of protoreflect.MessageDescriptor, body []byte) erro
 	isAny := of == (*anypb.Any)(nil).ProtoReflect().Descriptor()
 	var packedType protoreflect.MessageType
 	for len(body) > 0 {
-		number, kind, n := protowire.ConsumeField(body)
-		if n < 0 {
-			return protowire.ParseError(n)
-		}
-		value, _ := protowire.ConsumeBytes(body[protowire.SizeTag(number):n])
-		body = body[n:]
-		var err error
-		switch field := of.Fields().ByNumber(number); {
-		case kind != protowire.BytesType || field == nil:
-		case isRegex && number == regexField:
-			err = a.regex(value)
-		case isAny && number == anyTypeField:
-			packedType, err = protoregistry.GlobalTypes.FindMessageByURL(string(value))
-		case isAny && number == anyValueField && packedType != nil:
-			err = a.message(packedType.Descriptor(), value)
+		f, rest, err := protowalk.CutField(body)
+		body = rest
+		switch field := of.Fields().ByNumber(f.Number); {
+		case err != nil || f.Type != protowire.BytesType || field == nil:
+		case isRegex && f.Number == regexField:
+			err = a.regex(f.Value)
+		case isAny && f.Number == protowalk.AnyTypeURL:
+			packedType, err = protoregistry.GlobalTypes.FindMessageByURL(string(f.Value))
+		case isAny && f.Number == protowalk.AnyValue && packedType != nil:
+			err = a.message(packedType.Descriptor(), f.Value)
 		case field.Message() != nil:
-			err = a.message(field.Message(), value)
+			err = a.message(field.Message(), f.Value)
 		}
 		if err != nil {
 			return err
