@@ -92,7 +92,7 @@ var mayImport = map[string][]string{
 	"dataplane":         {"join", "manifest"},
 	"dataplane/gateway": {"dataplane", "extension"},
 	"server":            {"raftstore", "dataplane", "join", "manifest", "extension/limits/lease"},
-	"server/compile":    {"raftstore/state", "extension/settings", "server/internal/weight"},
+	"server/compile":    {"raftstore/state", "extension/settings", "server/internal/weight", "server/internal/reduced"},
 	"server/ops":        {"server/fleet"},
 	"relay": {
 		"server/compile", "server/upgrade", "server/snapshot", "server/xds", "server/fleet", "server/auth", "server/relayapi", "server/ops", "server/xdsport",
@@ -194,7 +194,7 @@ func TestIngressImportsNeitherTheCommandLineNorTheAdminServer(t *testing.T) {
 }
 
 // purePackages have no I/O, clock or transport: input in, output out.
-var purePackages = []string{"wire", "internal/node", "internal/manual", "internal/routing", "internal/routeindex", "internal/catalog", "internal/certificate", "internal/claim", "server/internal/rollback", "internal/closed", "internal/display", "internal/discovery", "internal/assignment", "internal/probesocket", "server/internal/doctor", "internal/promote", "cmd/muster/internal/fanout", "cmd/muster/internal/groupfile", "server/internal/rollout", "server/internal/impact", "server/internal/ownership", "internal/owner", "internal/steering", "internal/guard", "internal/traffic/counts", "internal/expiry", "internal/expr", "internal/rotation", "internal/release", "internal/lua", "internal/luaapi", "server/internal/listing", "server/internal/health", "internal/jwtauth", "internal/openid", "internal/overlap", "internal/pace", "internal/plan", "internal/quorum", "internal/precedence", "internal/pluginconfig", "internal/protowalk", "internal/radix", "server/internal/weight", "join/revoked", "manifest", "resource", "convert", "extension/settings", "raftstore/state", "server/compile", "server/upgrade", "server/snapshot", "server/xds/session", "internal/loader", "internal/codeconfig"}
+var purePackages = []string{"wire", "internal/node", "internal/manual", "internal/routing", "internal/routeindex", "internal/catalog", "internal/certificate", "internal/claim", "server/internal/rollback", "server/internal/reduced", "internal/closed", "internal/display", "internal/discovery", "internal/assignment", "internal/probesocket", "server/internal/doctor", "internal/promote", "cmd/muster/internal/fanout", "cmd/muster/internal/groupfile", "server/internal/rollout", "server/internal/impact", "server/internal/ownership", "internal/owner", "internal/steering", "internal/guard", "internal/traffic/counts", "internal/expiry", "internal/expr", "internal/rotation", "internal/release", "internal/lua", "internal/luaapi", "server/internal/listing", "server/internal/health", "internal/jwtauth", "internal/openid", "internal/overlap", "internal/pace", "internal/plan", "internal/quorum", "internal/precedence", "internal/pluginconfig", "internal/protowalk", "internal/radix", "server/internal/weight", "join/revoked", "manifest", "resource", "convert", "extension/settings", "raftstore/state", "server/compile", "server/upgrade", "server/snapshot", "server/xds/session", "internal/loader", "internal/codeconfig"}
 
 func TestPurePackagesImportNoTransportRaftOrStore(t *testing.T) {
 	banned := []string{

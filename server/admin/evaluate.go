@@ -210,7 +210,8 @@ func (s *Service) checkChanges(ctx context.Context, e *evaluation, base *compile
 	}
 	e.keepKeyShards(compiled)
 	if len(problems) == 0 {
-		proxyless := compiled.ProxylessWarnings(ctx, after.Group.View(), keysOf(after.Changes), s.cfg.Fleet.HasGRPCClients(before.ID()))
+		hasClients := s.cfg.Fleet.HasGRPCClients(before.ID())
+		proxyless := compiled.ProxylessWarnings(ctx, after.Group.View(), compile.ProxylessChanges(after.Changes, hasClients), hasClients)
 		warnings := withoutSecrets(after.Group.View(), slices.Concat(compiled.Warnings(), proxyless))
 		e.warnings = append(e.warnings, asWarnings(warnings, e.commit.GetChanges())...)
 	}

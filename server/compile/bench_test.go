@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/musterhq/muster/internal/parallel"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/compile"
@@ -144,6 +145,27 @@ func BenchmarkFull(b *testing.B) {
 				stop()
 			})
 		}
+	}
+}
+
+// The first compilation of a large group, as a server makes it. Compare the two forms by ns/op, on idle cores.
+func BenchmarkFirstCompilation(b *testing.B) {
+	st := newStore(b)
+	view, changes := st.commit(shapes[1].group(10000))
+	for _, form := range []struct {
+		name     string
+		parallel compile.Parallel
+	}{{"serial", nil}, {"parallel", parallel.Run}} {
+		b.Run(form.name, func(b *testing.B) {
+			b.ReportAllocs()
+			stop := cpu(b)
+			for b.Loop() {
+				if _, _, _, err := compile.EmptyWith(form.parallel).NextWithin(b.Context(), view, changes, compile.Limit{}); err != nil {
+					b.Fatal(err)
+				}
+			}
+			stop()
+		})
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
 
 	"github.com/musterhq/muster/internal/closed"
+	"github.com/musterhq/muster/internal/radix"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/wire"
@@ -119,28 +120,28 @@ func plainCharacter(r rune) bool {
 }
 
 // routeObstacles returns the obstacles of a route and of the objects that it uses.
-func (t *txn) routeObstacles(service *musterv1.Service, route *musterv1.Route) resource.Problems {
-	up, shared := upstreamOf(t.view, route.GetUpstream(), route.GetUpstreamId())
+func (w *worker) routeObstacles(service *musterv1.Service, route *musterv1.Route) resource.Problems {
+	up, shared := upstreamOf(w.view, route.GetUpstream(), route.GetUpstreamId())
 	if up == nil {
-		up, shared = upstreamOf(t.view, service.GetUpstream(), service.GetUpstreamId())
+		up, shared = upstreamOf(w.view, service.GetUpstream(), service.GetUpstreamId())
 	}
 	return slices.Concat(
-		t.obstacles(resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: route.GetId()}),
-		t.obstacles(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: route.GetServiceId()}),
-		t.obstacles(resource.Key{Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: route.GetPluginConfigId()}),
-		t.obstacles(shared),
-		t.obstacles(resource.Key{Kind: musterv1.Kind_KIND_SSL, ID: up.GetTls().GetClientCertId()}),
-		t.codeObstacles(service, route),
+		w.obstacles(resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: route.GetId()}),
+		w.obstacles(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: route.GetServiceId()}),
+		w.obstacles(resource.Key{Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: route.GetPluginConfigId()}),
+		w.obstacles(shared),
+		w.obstacles(resource.Key{Kind: musterv1.Kind_KIND_SSL, ID: up.GetTls().GetClientCertId()}),
+		w.codeObstacles(service, route),
 	)
 }
 
-// missingClusters returns a problem for each cluster that a route needs and that was not compiled.
+// missingClusters returns a problem for each cluster that a route needs and that is neither in out nor its own.
 // Its owner reports the reason.
-func (t *txn) missingClusters(names []string, own []Resource) resource.Problems {
+func missingClusters(out *radix.Node[*Resource], names []string, own []Resource) resource.Problems {
 	var problems resource.Problems
 	for _, name := range names {
 		key := Key{wire.ClusterType, name}
-		if _, found := t.out.Get(outKey(key)); !found && !slices.ContainsFunc(own, func(r Resource) bool { return r.Key == key }) {
+		if _, found := out.Get(outKey(key)); !found && !slices.ContainsFunc(own, func(r Resource) bool { return r.Key == key }) {
 			problems = append(problems, resource.Problem{Code: resource.CodeReference, Message: "its upstream in " + name + " cannot be compiled"})
 		}
 	}

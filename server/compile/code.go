@@ -10,6 +10,7 @@ import (
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile/plugin"
+	"github.com/musterhq/muster/server/internal/reduced"
 )
 
 // This file has what users' code needs beyond one object: the users of a custom plugin, and code beside global rules and consumers.
@@ -26,11 +27,11 @@ const (
 	localLimit = "local-limit"
 )
 
-// pluginsOfGroup returns a set as it compiles for a group.
+// pluginsOfGroup returns a set as it compiles for a group. Plugins see only reduced objects: see inherited.go.
 func pluginsOfGroup(s *plugin.Plugins, v state.View) *plugin.Plugins {
 	return s.InGroup(func(key resource.Key) *musterv1.Resource {
 		if e, found := v.Get(key); found {
-			return e.Served()
+			return reduced.Object(e.Served())
 		}
 		return nil
 	})
@@ -61,12 +62,12 @@ func (t *txn) isOfChangedCode(w resource.Problem) bool {
 }
 
 // ofLibraries returns the problems of the custom plugins among some plugins, and of their libraries.
-func (t *txn) ofLibraries(configs []plugin.Configured, problemsOf func(resource.Key) resource.Problems) (problems resource.Problems) {
+func (w *worker) ofLibraries(configs []plugin.Configured, problemsOf func(resource.Key) resource.Problems) (problems resource.Problems) {
 	for _, c := range configs {
 		if c.Disabled() {
 			continue
 		}
-		for _, library := range t.plugins.Libraries(c.Name) {
+		for _, library := range w.plugins.Libraries(c.Name) {
 			problems = append(problems, problemsOf(resource.CustomPluginKey(library.GetId()))...)
 		}
 	}
@@ -74,9 +75,9 @@ func (t *txn) ofLibraries(configs []plugin.Configured, problemsOf func(resource.
 }
 
 // codeObstacles returns the obstacles of the custom plugins that a route uses.
-func (t *txn) codeObstacles(service *musterv1.Service, route *musterv1.Route) resource.Problems {
-	for range t.view.All(musterv1.Kind_KIND_CUSTOM_PLUGIN) { // groups without any do not list the route's plugins again
-		return t.ofLibraries(pluginsOf(t.view, service, route), t.obstacles)
+func (w *worker) codeObstacles(service *musterv1.Service, route *musterv1.Route) resource.Problems {
+	for range w.view.All(musterv1.Kind_KIND_CUSTOM_PLUGIN) { // groups without any do not list the route's plugins again
+		return w.ofLibraries(pluginsOf(w.view, service, route), w.obstacles)
 	}
 	return nil
 }

@@ -123,13 +123,20 @@ func (c *Compiled) For(v state.View) *Compiled {
 type fixed struct {
 	plugins  *plugin.Plugins
 	notFound []byte
+	parallel Parallel // nil for none
 }
 
 // Empty is the compilation to begin with. It holds no xDS resource, not even those that every
 // group has.
-func Empty() *Compiled { return emptyWith(&fixed{plugin.Set(), encodedRoutes(notFoundRoute())}) }
+func Empty() *Compiled { return EmptyWith(nil) }
 
-func emptyWith(f *fixed) *Compiled {
+// EmptyWith is Empty for compilations that spread large changes over several cores, as do all that follow from them. Their
+// results are the same. parallel may be nil.
+func EmptyWith(parallel Parallel) *Compiled {
+	return emptyOf(&fixed{plugin.Set(), encodedRoutes(notFoundRoute()), parallel})
+}
+
+func emptyOf(f *fixed) *Compiled {
 	return &Compiled{
 		findings: &findings{},
 		fixed:    f,
@@ -146,8 +153,11 @@ func emptyWith(f *fixed) *Compiled {
 }
 
 // Full compiles a whole view; the Delta holds everything.
-func Full(v state.View) (*Compiled, Delta, resource.Problems) {
-	return Empty().Next(v, allOf(v))
+func Full(v state.View) (*Compiled, Delta, resource.Problems) { return FullWith(nil, v) }
+
+// FullWith is Full that begins with [EmptyWith].
+func FullWith(parallel Parallel, v state.View) (*Compiled, Delta, resource.Problems) {
+	return EmptyWith(parallel).Next(v, allOf(v))
 }
 
 // allOf returns the changes that create a view.
@@ -181,7 +191,7 @@ func (c *Compiled) Next(v state.View, changes []state.Change) (*Compiled, Delta,
 
 // recompile compiles the whole view, whose Ingress differs from c's, and returns what differs from c.
 func (c *Compiled) recompile(v state.View) (*Compiled, Delta, resource.Problems) {
-	next, delta, problems := Full(v)
+	next, delta, problems := FullWith(c.fixed.parallel, v)
 	delta.Upsert = slices.DeleteFunc(delta.Upsert, func(r Resource) bool {
 		before := c.effective(r.Key)
 		return before != nil && before.View == r.View && string(before.Body) == string(r.Body)
@@ -215,13 +225,7 @@ func (t *txn) compile(changes []state.Change) {
 	if !t.from.started {
 		t.begin()
 	}
-	for _, change := range changes {
-		// A new secret leaves the object itself as it is.
-		if change.Before == nil || change.After == nil || change.Before.Resource != change.After.Resource {
-			t.changed[change.Key] = struct{}{}
-		}
-		t.object(change.Key)
-	}
+	t.objects(changes)
 	for _, f := range t.from.faults {
 		if _, done := t.changed[f.object]; !done {
 			t.object(f.object)

@@ -7,9 +7,9 @@ import (
 )
 
 // deletedSecrets returns a problem for each secret that an object needs and that was deleted at its manager.
-func (t *txn) deletedSecrets(key resource.Key) (problems resource.Problems) {
-	if e, found := t.view.Get(key); found {
-		for _, ref := range t.view.DeletedSecrets(e) {
+func (w *worker) deletedSecrets(key resource.Key) (problems resource.Problems) {
+	if e, found := w.view.Get(key); found {
+		for _, ref := range w.view.DeletedSecrets(e) {
 			problems = append(problems, resource.Problem{Object: key, Code: resource.CodeReference, Message: "the secret " + ref + " was deleted at its manager"})
 		}
 	}

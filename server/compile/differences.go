@@ -16,37 +16,50 @@ import (
 	"github.com/musterhq/muster/server/compile/plugin"
 )
 
-// checkUpstream reports the differences of an upstream that the route uses from APISIX.
-func (c *routeCompiler) checkUpstream(u *musterv1.Upstream, owner resource.Key, path string, o *plugin.Output) {
-	c.warnings = append(c.warnings, upstreamDifferences(u, owner, path, o)...)
+// difference is a warning about a field of an upstream.
+type difference struct{ field, message, hint string }
+
+// at returns the warning for an upstream that is defined in owner, at path; none for the zero difference.
+func (d difference) at(owner resource.Key, path string) resource.Problems {
+	if d == (difference{}) {
+		return nil
+	}
+	return resource.Problems{{
+		Object: owner, Path: strings.TrimPrefix(path+"."+d.field, "."), Code: resource.CodeUnsupported, Message: d.message, Hint: d.hint, Warning: true,
+	}}
 }
 
-// upstreamDifferences returns warnings of where a route's use of an upstream differs from APISIX's. The
-// upstream is defined in owner, at path.
-func upstreamDifferences(u *musterv1.Upstream, owner resource.Key, path string, o *plugin.Output) resource.Problems {
-	warnings := unweightedNodes(u, owner, path)
-	warn := func(field, message, hint string) {
-		warnings = append(warnings, resource.Problem{
-			Object: owner, Path: strings.TrimPrefix(path+"."+field, "."), Code: resource.CodeUnsupported, Message: message, Hint: hint, Warning: true,
-		})
-	}
+// missedNodes warns of nodes that Envoy's retries may not reach.
+func missedNodes(u *musterv1.Upstream) difference {
 	weights, sizes, retries := weightsOf(u), tierSizes(u), int(retriesOf(u))
 	switch {
 	case u.GetChecks() != nil || retries == 0:
 	case u.GetDiscoveryType() == discovery.DNS && u.GetType() == "chash":
-		warn("service_name", "with type chash, Envoy does not retry on SRV records of a lower priority", "if there are any, add checks.active, which takes failed nodes out")
+		return difference{"service_name", "with type chash, Envoy does not retry on SRV records of a lower priority", "if there are any, add checks.active, which takes failed nodes out"}
 	case len(weights) < 2:
 	case len(sizes) < 2:
 		if slices.Max(weights)/slices.Min(weights) > mostPicks {
-			warn("nodes", "the weights differ so much that Envoy's retries may miss the lightest node", "give that node a lower priority instead")
+			return difference{"nodes", "the weights differ so much that Envoy's retries may miss the lightest node", "give that node a lower priority instead"}
 		}
 	case u.GetType() == "chash":
-		warn("nodes", "with type chash, Envoy does not retry on nodes of a lower priority", "add checks.active, which takes failed nodes out")
+		return difference{"nodes", "with type chash, Envoy does not retry on nodes of a lower priority", "add checks.active, which takes failed nodes out"}
 	case missesNodes(sizes, retries) && (u.Retries == nil || retries >= len(weights)-1):
-		warn("retries", "is too low for Envoy to try every node, because it gives each priority as many tries as the first has nodes",
-			fmt.Sprintf("set it to %d, or add checks.active", retriesForAll(sizes)))
+		return difference{
+			"retries", "is too low for Envoy to try every node, because it gives each priority as many tries as the first has nodes",
+			fmt.Sprintf("set it to %d, or add checks.active", retriesForAll(sizes)),
+		}
 	}
-	if o.Tuning.Breaker != nil && (len(u.GetNodes()) > 1 || followsRegistry(u)) {
+	return difference{}
+}
+
+// checkUpstream warns of where the route's use of an upstream differs from APISIX's. The upstream is defined in owner, at path.
+func (c *routeCompiler) checkUpstream(up *routeUpstream, owner resource.Key, path string, o *plugin.Output) {
+	u := up.Upstream
+	c.warnings = slices.Concat(c.warnings, up.unweighted.at(owner, path), up.missed.at(owner, path))
+	warn := func(field, message, hint string) {
+		c.warnings = append(c.warnings, difference{field, message, hint}.at(owner, path)...)
+	}
+	if o.Tuning.Breaker != nil && up.several {
 		warn(nodesField(u), "api-breaker counts failures for each node and rejects requests only when all have failed; APISIX counts them for each URI",
 			"allow for that in unhealthy.failures")
 	}
@@ -63,7 +76,6 @@ func upstreamDifferences(u *musterv1.Upstream, owner resource.Key, path string, 
 		warn("scheme", "client-control holds a gRPC call until the client has sent all its messages, so bidirectional streams stall",
 			"use a route without the plugin for streams")
 	}
-	return warnings
 }
 
 // nodesField returns the field that determines the nodes of an upstream.
@@ -75,18 +87,15 @@ func nodesField(u *musterv1.Upstream) string {
 }
 
 // unweightedNodes warns of a priority whose nodes all have weight 0.
-func unweightedNodes(u *musterv1.Upstream, owner resource.Key, path string) resource.Problems {
+func unweightedNodes(u *musterv1.Upstream) difference {
 	priorities := map[int32]bool{}
 	for _, n := range u.GetNodes() {
 		priorities[n.GetPriority()] = true
 	}
 	if len(priorities) == len(tierSizes(u)) {
-		return nil
+		return difference{}
 	}
-	return resource.Problems{{
-		Object: owner, Path: strings.TrimPrefix(path+".nodes", "."), Code: resource.CodeUnsupported, Warning: true,
-		Message: "nodes with weight 0 get no requests; in APISIX they do if all nodes of their priority have weight 0", Hint: "give one of them a weight, or remove them",
-	}}
+	return difference{"nodes", "nodes with weight 0 get no requests; in APISIX they do if all nodes of their priority have weight 0", "give one of them a weight, or remove them"}
 }
 
 // weightsOf returns the weights of the nodes that get requests.
@@ -110,7 +119,7 @@ func missesNodes(sizes []int, retries int) bool {
 	return false
 }
 
-// streamDifferences is upstreamDifferences for a stream route. Envoy's TCP proxy retries on whichever node
+// streamDifferences is missedNodes for a stream route. Envoy's TCP proxy retries on whichever node
 // the balancer picks next, even the one that has failed.
 func streamDifferences(u *musterv1.Upstream, owner resource.Key, path string) resource.Problems {
 	weights, retries := weightsOf(u), int64(connectAttempts(u))-1
@@ -132,10 +141,7 @@ func streamDifferences(u *musterv1.Upstream, owner resource.Key, path string) re
 		}
 		message = "Envoy retries the connections of stream routes by weight, so all tries may go to the heaviest node"
 	}
-	return resource.Problems{{
-		Object: owner, Path: strings.TrimPrefix(path+"."+nodesField(u), "."), Code: resource.CodeUnsupported, Warning: true,
-		Message: message, Hint: "add checks.active, which takes failed nodes out",
-	}}
+	return difference{nodesField(u), message, "add checks.active, which takes failed nodes out"}.at(owner, path)
 }
 
 // hashes reports whether an upstream chooses its node by a variable.
@@ -294,11 +300,16 @@ func leavesRoute(s plugin.Split) bool {
 	return slices.ContainsFunc(s.To, func(to plugin.Share) bool { return to.Weight > 0 && (to.ID != "" || to.Upstream != nil) })
 }
 
-// upstreamOfRoute returns the route's upstream or else its service's, nil if there is none.
+// upstreamOfRoute returns the reduced upstream of the route or else of its service, nil if there is none.
 func (c *routeCompiler) upstreamOfRoute() *musterv1.Upstream {
-	own, _ := upstreamOf(c.view, c.route.GetUpstream(), c.route.GetUpstreamId())
-	inherited, _ := upstreamOf(c.view, c.service.GetUpstream(), c.service.GetUpstreamId())
-	return cmp.Or(own, inherited)
+	up, _ := c.ownUpstream()
+	if up == nil {
+		up, _ = c.inheritedUpstream()
+	}
+	if up == nil {
+		return nil
+	}
+	return up.Upstream
 }
 
 // shared reports whether an object is a service or plugin config that another route uses too.

@@ -92,28 +92,28 @@ func (t *txn) fail(object resource.Key, e effect, causes resource.Problems) bool
 // obstacles returns why no part of an object can be trusted: it has something that this version
 // cannot read, or refers to a secret that the group does not have. Validation refuses both in a
 // changed object.
-func (t *txn) obstacles(key resource.Key) resource.Problems {
-	problems, known := t.checked[key]
+func (w *worker) obstacles(key resource.Key) resource.Problems {
+	problems, known := w.checked[key]
 	if known || key.ID == "" {
 		return problems
 	}
-	if e, found := t.view.Get(key); found {
-		problems = append(resource.Unreadable(e.Resource), t.missingSecrets(e)...)
+	if e, found := w.view.Get(key); found {
+		problems = append(resource.Unreadable(e.Resource), w.missingSecrets(e)...)
 		if key.Kind != musterv1.Kind_KIND_GLOBAL_RULE { // see closeRoutesOfRules
-			problems = append(problems, t.deletedSecrets(key)...)
+			problems = append(problems, w.deletedSecrets(key)...)
 		}
 	}
-	t.checked[key] = problems
+	w.checked[key] = problems
 	return problems
 }
 
-func (t *txn) missingSecrets(e *state.Entry) resource.Problems {
+func (w *worker) missingSecrets(e *state.Entry) resource.Problems {
 	if e.Served() == e.Resource {
 		return nil
 	}
 	var problems resource.Problems
 	for _, ref := range resource.SecretRefs(withoutLegacyPlugins(e.Resource)) {
-		if _, known := t.view.Secret(ref); !known && !t.view.SecretDeleted(ref) {
+		if _, known := w.view.Secret(ref); !known && !w.view.SecretDeleted(ref) {
 			problems = append(problems, resource.Problem{Object: e.Key, Code: resource.CodeReference, Message: "the secret " + ref + " is not available"})
 		}
 	}

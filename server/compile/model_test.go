@@ -245,10 +245,23 @@ func closedObjects(c *compile.Compiled) []string {
 
 func TestNext_EqualsFull(t *testing.T) {
 	checkWorlds(t, func(t *testing.T, rt *rapid.T, w *world) {
+		changeDetails := func(times int) {
+			for range times {
+				view, changes := w.changeDetails(rt)
+				w.step(rt, view, changes)
+				w.equalsFull(rt, t) // a later change might hide a stale route
+			}
+		}
+		if rapid.Bool().Draw(rt, "with heirs") {
+			view, changes := w.store.commitYAML(heirs)
+			w.step(rt, view, changes)
+			changeDetails(8) // before random objects close the routes
+		}
 		steps := rapid.IntRange(1, 12).Draw(rt, "steps")
 		for range steps {
 			view, changes := w.change(rt, t)
 			w.step(rt, view, changes)
+			changeDetails(rapid.IntRange(0, 1).Draw(rt, "changes of details"))
 		}
 		w.equalsFull(rt, t)
 	})

@@ -123,10 +123,10 @@ func (t *txn) checkUnique() {
 	}
 }
 
-// holds reports whether a part stands below a prefix.
-func holds(parts *radix.Node[part], prefix string) bool {
+// holds reports whether a tree has a key with a prefix.
+func holds[T any](tree *radix.Node[T], prefix string) bool {
 	found := false
-	parts.WalkPrefix([]byte(prefix), func([]byte, part) bool { found = true; return true })
+	tree.WalkPrefix([]byte(prefix), func([]byte, T) bool { found = true; return true })
 	return found
 }
 

@@ -41,6 +41,7 @@ type grpcService struct {
 	// hasFaults says whether its Listener needs the filter for faults.
 	hasFaults bool
 	warnings  resource.Problems
+	upstreams grpcUpstreams
 }
 
 // EmptyProxyless is the compilation of a group that has never been compiled.
@@ -54,7 +55,7 @@ func FullProxyless(v state.View) (*Proxyless, Delta) {
 }
 
 // Next compiles the view that differs from the one p was compiled from by the
-// changes. It costs O(the services touched, with their routes).
+// changes. It costs O(the services touched, with their routes). A change of nodes or labels mostly costs only the services' clusters.
 func (p *Proxyless) Next(v state.View, changes []state.Change) (*Proxyless, Delta) {
 	t := p.txn(v)
 	t.compile(changes)
@@ -74,7 +75,7 @@ func (p *Proxyless) NextWithin(ctx context.Context, v state.View, changes []stat
 func (p *Proxyless) txn(v state.View) *grpcTxn {
 	t := &grpcTxn{
 		txn: p.base.txn(v), services: p.services.Txn(), serviceOf: p.serviceOf.Txn(), named: p.named.Txn(),
-		dirty: map[string]struct{}{}, names: map[string]struct{}{}, rules: p.rules,
+		dirty: map[string]bool{}, names: map[string]struct{}{}, rules: p.rules,
 	}
 	t.after = p.base.tree
 	return t
@@ -87,10 +88,13 @@ func (t *grpcTxn) compile(changes []state.Change) {
 	rules := false
 	for _, c := range changes {
 		rules = rules || c.Key.Kind == musterv1.Kind_KIND_GLOBAL_RULE
-		t.object(c.Key)
+		_, details := t.changedDetails(c)
+		t.object(c.Key, details == nil)
 	}
-	for id := range t.dirty {
-		t.service(id)
+	for id, whole := range t.dirty {
+		if whole || !t.serviceClusters(id) {
+			t.service(id)
+		}
 	}
 	for name := range t.names {
 		t.alias(name)
@@ -139,10 +143,11 @@ type grpcTxn struct {
 	*txn
 	services         *radix.Txn[*grpcService]
 	serviceOf, named *radix.Txn[string]
-	// dirty are the services to compile, by id, and names the listener names that
-	// may stand for another service.
-	dirty, names map[string]struct{}
-	rules        resource.Problems
+	// dirty are the services to compile, by id. The value is false if only details have changed: see txn.changedDetails.
+	dirty map[string]bool
+	// names are the listener names that may stand for another service.
+	names map[string]struct{}
+	rules resource.Problems
 }
 
 // fixed compiles what every group has.
@@ -154,28 +159,29 @@ func (t *grpcTxn) fixed() {
 	t.put(Resource{Key: Key{wire.RouteConfigurationType, ServerRoutes}, Body: marshal(serverRoutes())})
 }
 
-// object marks the services that a changed object belongs to.
-func (t *grpcTxn) object(key resource.Key) {
+// object marks the services that a changed object belongs to. whole is false if only its details have changed.
+func (t *grpcTxn) object(key resource.Key, whole bool) {
+	mark := func(service string) { t.dirty[service] = t.dirty[service] || whole }
 	switch key.Kind {
 	case musterv1.Kind_KIND_SERVICE:
-		t.dirty[key.ID] = struct{}{}
+		mark(key.ID)
 	case musterv1.Kind_KIND_ROUTE:
 		if id, found := t.serviceOf.Delete([]byte(key.ID)); found {
-			t.dirty[id] = struct{}{}
+			mark(id)
 		}
 		if e, found := t.view.Get(key); found && e.Served().GetRoute().GetServiceId() != "" {
 			id := e.Served().GetRoute().GetServiceId()
 			t.serviceOf.Insert([]byte(key.ID), id)
-			t.dirty[id] = struct{}{}
+			mark(id)
 		} else {
 			t.hold(key, nil)
 		}
 	case musterv1.Kind_KIND_UPSTREAM, musterv1.Kind_KIND_PLUGIN_CONFIG:
 		for e := range t.view.Referrers(key) {
 			if id := e.Served().GetService().GetId() + e.Served().GetRoute().GetServiceId(); id != "" {
-				t.dirty[id] = struct{}{}
+				mark(id)
 			} else if e.Key.Kind == musterv1.Kind_KIND_PLUGIN_CONFIG { // by its traffic-split
-				t.object(e.Key)
+				t.object(e.Key, whole)
 			}
 		}
 	case musterv1.Kind_KIND_XDS_RESOURCE:
@@ -209,11 +215,45 @@ func (t *grpcTxn) service(id string) {
 		return
 	}
 	c := t.grpcCompiler(e)
-	resources := c.compile()
+	resources := c.compile(t.view.RoutesOf(id))
 	name := e.Served().GetService().GetName()
-	t.services.Insert([]byte(id), &grpcService{name, c.hasFaults, sortedProblems(c.warnings)})
+	t.services.Insert([]byte(id), &grpcService{name, c.hasFaults, sortedProblems(c.warnings), c.upstreams})
 	t.named.Insert(namedKey(name, id), id)
-	t.names[name] = struct{}{}
+	t.holdService(c, resources)
+}
+
+// serviceClusters compiles only the clusters of a service, and reports whether that is enough: routes and warnings get
+// nothing from an upstream but what grpcUpstreams records.
+func (t *grpcTxn) serviceClusters(id string) bool {
+	old, had := t.services.Get([]byte(id))
+	e, found := t.view.Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: id})
+	if !had || !found {
+		return false
+	}
+	c := t.grpcCompiler(e)
+	resources := c.compile(func(yield func(*state.Entry) bool) {
+		for _, id := range old.upstreams.firstUsers {
+			if route, found := t.view.Get(resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: id}); found && !yield(route) {
+				return
+			}
+		}
+	})
+	if c.upstreams.digest != old.upstreams.digest {
+		t.meter.discard()
+		return false
+	}
+	for i, r := range resources { // they lack the other routes
+		kept, _ := t.out.Get(outKey(r.Key))
+		resources[i] = *kept
+	}
+	t.holdService(c, resources)
+	return true
+}
+
+// holdService puts the clusters that c has compiled into the compilation, with the other resources of its service.
+func (t *grpcTxn) holdService(c *grpcCompiler, resources []Resource) {
+	key := c.service.Key
+	t.names[c.service.Served().GetService().GetName()] = struct{}{}
 	t.hold(key, append(resources, c.clusters[key]...))
 	for owner, clusters := range c.clusters {
 		if owner != key {

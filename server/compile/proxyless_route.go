@@ -2,7 +2,9 @@ package compile
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"fmt"
+	"iter"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -36,6 +38,9 @@ type grpcCompiler struct {
 	// nil for one that cannot be.
 	actions map[string]*routev3.RouteAction
 	meter   *meter
+	// upstreams records the compilations of upstreams, and user is the id of the route that asks for them; "" for the service.
+	upstreams grpcUpstreams
+	user      string
 	// hasFaults is set once a route has a fault.
 	hasFaults bool
 	// closed is set if the plugins of the route being compiled cannot be expressed.
@@ -46,6 +51,22 @@ type grpcCompiler struct {
 	unused bool
 	// merged holds the results of beginningWith by its arguments, "" for a failure.
 	merged map[[3]string]string
+}
+
+// grpcUpstreams is what the compilation of a service got from its upstreams.
+type grpcUpstreams struct {
+	// firstUsers are the ids of the routes for which an upstream was compiled, in order. These routes alone yield all clusters of the service.
+	firstUsers []string
+	// digest covers the action and the warnings of each upstream.
+	digest [sha256.Size]byte
+}
+
+// add records an upstream that was compiled for a route. action is nil if that has failed.
+func (all *grpcUpstreams) add(route string, u *grpcUpstream, action *routev3.RouteAction) {
+	if at, found := slices.BinarySearch(all.firstUsers, route); !found && route != "" {
+		all.firstUsers = slices.Insert(all.firstUsers, at, route)
+	}
+	all.digest = sha256.Sum256(fmt.Appendf(all.digest[:], "%q %q %#v", u.name, marshal(action), u.warnings))
 }
 
 // grpcCompiler begins the compilation of a service.
@@ -69,23 +90,24 @@ func (c *grpcCompiler) warn(object resource.Key, path, message, hint string) {
 	c.warnings = append(c.warnings, resource.Problem{Object: object, Path: path, Code: resource.CodeUnsupported, Message: message, Hint: hint})
 }
 
-// compile returns the service's Listener and RouteConfiguration.
-func (c *grpcCompiler) compile() []Resource {
+// compile returns the service's Listener and RouteConfiguration, given its routes by id.
+func (c *grpcCompiler) compile(all iter.Seq[*state.Entry]) []Resource {
 	s := c.service.Served().GetService()
 	name := grpcPrefix + serviceCluster(s.GetId())
 	origins := []resource.Key{c.service.Key}
 	var routes []grpcRoute
-	for e := range c.view.RoutesOf(s.GetId()) {
-		c.clusters[e.Key] = nil
+	for e := range all {
+		c.clusters[e.Key], c.user = nil, e.Key.ID
 		if enabled(e.Served().GetRoute().Status) {
 			origins = append(origins, e.Key)
 			routes = append(routes, c.route(e)...)
 		}
 	}
 	// Unused upstreams keep their clusters, because a rollback would restore them as they were: see grpcListener.
-	c.quiet, c.unused = true, true
+	c.quiet, c.unused, c.user = true, true, ""
 	c.action(c.service, 0)
-	for e := range c.view.RoutesOf(s.GetId()) {
+	for e := range all {
+		c.user = e.Key.ID
 		c.action(e, 0)
 	}
 	host := &routev3.VirtualHost{Name: s.GetId(), Domains: []string{"*"}}
@@ -258,6 +280,7 @@ func (c *grpcCompiler) actionOf(u *grpcUpstream) *routev3.RouteAction {
 			action = u.action
 		}
 		c.actions[u.name] = action
+		c.upstreams.add(c.user, u, action)
 	}
 	if action == nil {
 		return nil

@@ -2,6 +2,7 @@ package compile_test
 
 import (
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -74,33 +75,47 @@ func (w *grpcWorld) step(t testing.TB, view state.View, changes []state.Change) 
 func TestProxyless_NextEqualsFull(t *testing.T) {
 	checkWorlds(t, func(t *testing.T, rt *rapid.T, w *world) {
 		g := &grpcWorld{compile.EmptyProxyless(), map[compile.Key]compile.Resource{}}
+		if rapid.Bool().Draw(rt, "with heirs") {
+			view, changes := w.store.commitYAML(heirs)
+			g.step(t, view, changes)
+		}
 		for range rapid.IntRange(1, 12).Draw(rt, "steps") {
 			view, changes := w.change(rt, t)
 			g.step(t, view, changes)
-		}
-		view := w.store.group().View()
-		full, delta := compile.FullProxyless(view)
-		for _, r := range delta.Upsert {
-			have, found := g.client[r.Key]
-			if !found || string(have.Body) != string(r.Body) {
-				rt.Fatalf("%v differs: by steps\n%v\nby Full\n%v", r.Key, have, message(t, r))
-			}
-			delete(g.client, r.Key)
-		}
-		for k := range g.client {
-			rt.Fatalf("%v is there by steps only", k)
-		}
-		for e := range view.All(musterv1.Kind_KIND_SERVICE) {
-			for _, name := range []string{e.Key.ID, e.Resource.GetService().GetName()} {
-				a, known := g.compiled.Warnings(name)
-				b, alsoKnown := full.Warnings(name)
-				if known != alsoKnown || fmt.Sprint(a) != fmt.Sprint(b) {
-					rt.Fatalf("warnings of %s by steps: %v, by Full: %v", name, a, b)
-				}
+			for range rapid.IntRange(0, 2).Draw(rt, "changes of details") {
+				view, changes = w.changeDetails(rt)
+				g.step(t, view, changes)
+				g.equalsFull(rt, t, view)
 			}
 		}
-		references(rt, t, delta)
+		g.equalsFull(rt, t, w.store.group().View())
 	})
+}
+
+// equalsFull compares the world with a full compilation.
+func (g *grpcWorld) equalsFull(rt *rapid.T, t *testing.T, view state.View) {
+	client := maps.Clone(g.client)
+	full, delta := compile.FullProxyless(view)
+	for _, r := range delta.Upsert {
+		have, found := client[r.Key]
+		if !found || string(have.Body) != string(r.Body) {
+			rt.Fatalf("%v differs: by steps\n%v\nby Full\n%v", r.Key, have, message(t, r))
+		}
+		delete(client, r.Key)
+	}
+	for k := range client {
+		rt.Fatalf("%v is there by steps only", k)
+	}
+	for e := range view.All(musterv1.Kind_KIND_SERVICE) {
+		for _, name := range []string{e.Key.ID, e.Resource.GetService().GetName()} {
+			a, known := g.compiled.Warnings(name)
+			b, alsoKnown := full.Warnings(name)
+			if known != alsoKnown || fmt.Sprint(a) != fmt.Sprint(b) {
+				rt.Fatalf("warnings of %s by steps: %v, by Full: %v", name, a, b)
+			}
+		}
+	}
+	references(rt, t, delta)
 }
 
 // references checks that everything that a client will ask for is there, and

@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/internal/reduced"
 )
 
 // maxWarningBytes bounds what ProxylessWarnings compiles.
@@ -18,7 +20,7 @@ const maxWarningBytes = 64 << 20
 // upstreams of changed routes. It looks only at routes whose upstream speaks gRPC. Unless the group is known to have such
 // clients, these may be for gateways alone: it then passes over those with hosts, and over the settings of upstreams.
 func (c *Compiled) ProxylessWarnings(ctx context.Context, v state.View, changed []resource.Key, hasClients bool) resource.Problems {
-	t := emptyWith(c.fixed).txn(v)
+	t := emptyOf(c.fixed).txn(v)
 	routes := map[string]bool{}
 	for _, key := range changed {
 		t.changed[key] = struct{}{}
@@ -55,6 +57,24 @@ func (c *Compiled) ProxylessWarnings(ctx context.Context, v state.View, changed 
 	return sortedProblems(t.warnings)
 }
 
+// ProxylessChanges returns the keys of the changes to give to ProxylessWarnings. It leaves out a change of nodes or labels
+// that would only repeat warnings, at the cost of all routes of the object.
+func ProxylessChanges(changes []state.Change, hasClients bool) (keys []resource.Key) {
+	warningsOf := func(u *musterv1.Upstream) resource.Problems {
+		compiler := &grpcUpstream{Upstream: u, most: 1} // as on a route with limit-conn, which has one warning more
+		compiler.compile()
+		return compiler.warnings
+	}
+	sameWarnings := func(a, b *musterv1.Upstream) bool { return !hasClients || slices.Equal(warningsOf(a), warningsOf(b)) }
+	for _, c := range changes {
+		if c.Before == nil || c.After == nil || !reduced.Equal(c.Before.Served(), c.After.Served()) ||
+			!reduced.EqualUpstreams(c.Before.Served(), c.After.Served(), sameWarnings) {
+			keys = append(keys, c.Key)
+		}
+	}
+	return keys
+}
+
 // addRoutesOf adds the ids of the routes that an object is, or acts on.
 func addRoutesOf(v state.View, key resource.Key, ids map[string]bool) {
 	switch key.Kind {
@@ -82,8 +102,9 @@ func proxylessRoute(v state.View, id string, hasClients bool) (route, service *s
 		return nil, nil
 	}
 	s := service.Served().GetService()
-	scheme := (&routeCompiler{view: v, service: s, route: r}).upstreamOfRoute().GetScheme()
-	if !strings.HasPrefix(scheme, "grpc") || (!hasClients && len(r.GetHosts())+len(s.GetHosts()) > 0) {
+	own, _ := upstreamOf(v, r.GetUpstream(), r.GetUpstreamId())
+	inherited, _ := upstreamOf(v, s.GetUpstream(), s.GetUpstreamId())
+	if !strings.HasPrefix(cmp.Or(own, inherited).GetScheme(), "grpc") || (!hasClients && len(r.GetHosts())+len(s.GetHosts()) > 0) {
 		return nil, nil
 	}
 	return route, service

@@ -103,9 +103,8 @@ func backupsOf(u *musterv1.Upstream) *routev3.RetryPolicy_RetryPriority {
 
 // bodyBufferOf returns how much of a body a route keeps, nil for Envoy's default of 1 MiB. needed is
 // set by plugins that refuse longer bodies. A single IP address has no other node to retry on.
-func bodyBufferOf(u *musterv1.Upstream, needed *wrapperspb.UInt64Value) *wrapperspb.UInt64Value {
-	named := func(n *musterv1.Node) bool { _, ip := ipOf(n); return !ip }
-	if needed != nil || retriesOf(u) == 0 || !followsRegistry(u) && len(u.GetNodes()) < 2 && !slices.ContainsFunc(u.GetNodes(), named) {
+func bodyBufferOf(u *routeUpstream, needed *wrapperspb.UInt64Value) *wrapperspb.UInt64Value {
+	if needed != nil || u.retries == 0 || (!u.several && !u.named) {
 		return needed
 	}
 	return wrapperspb.UInt64(retryBuffer)
@@ -136,12 +135,12 @@ func retryPolicy(u *musterv1.Upstream) *routev3.RetryPolicy {
 }
 
 // retriesHeader overrides the policy's number of retries. Envoy's router removes it.
-func retriesHeader(u *musterv1.Upstream) []*corev3.HeaderValueOption {
-	if retriesOf(u) == defaultRetries {
+func retriesHeader(u *routeUpstream) []*corev3.HeaderValueOption {
+	if u.retries == defaultRetries {
 		return nil
 	}
 	return []*corev3.HeaderValueOption{{
-		Header:       &corev3.HeaderValue{Key: "x-envoy-max-retries", Value: strconv.FormatUint(uint64(retriesOf(u)), 10)},
+		Header:       &corev3.HeaderValue{Key: "x-envoy-max-retries", Value: strconv.FormatUint(uint64(u.retries), 10)},
 		AppendAction: corev3.HeaderValueOption_OVERWRITE_IF_EXISTS_OR_ADD,
 	}}
 }
@@ -158,15 +157,9 @@ func resendHeader() *corev3.HeaderValueOption {
 
 // limitIdle bounds how long a request may be idle. With retries each try has that time, and
 // the request has time for all of them.
-func limitIdle(action *routev3.RouteAction, u *musterv1.Upstream, idle time.Duration) {
-	nodes := 0
-	for _, n := range u.GetNodes() {
-		if weight(n) > 0 {
-			nodes++
-		}
-	}
-	tries := time.Duration(min(retriesOf(u), 99)) + 1 // of a year at most, so that the product fits
-	if nodes < 2 && !followsRegistry(u) || tries == 1 {
+func limitIdle(action *routev3.RouteAction, u *routeUpstream, idle time.Duration) {
+	tries := time.Duration(min(u.retries, 99)) + 1 // of a year at most, so that the product fits
+	if !u.balanced || tries == 1 {
 		action.IdleTimeout = durationpb.New(idle)
 		return
 	}

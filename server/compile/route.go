@@ -47,11 +47,13 @@ type compiledRoute struct {
 
 // routeCompiler compiles one route of one service.
 type routeCompiler struct {
-	plugins  *plugin.Plugins
-	view     state.View
-	service  *musterv1.Service // nil without one
-	route    *musterv1.Route
-	key      resource.Key
+	plugins *plugin.Plugins
+	view    state.View
+	service *musterv1.Service // reduced, see inherited.go; nil without one
+	route   *musterv1.Route
+	key     resource.Key
+	inheritance
+
 	problems resource.Problems
 	warnings resource.Problems
 	// resources are those of the route's own cluster.
@@ -70,7 +72,7 @@ type routeCompiler struct {
 	// bodyLimit is that of the global rules.
 	bodyLimit plugin.GlobalBodyLimit
 	// index holds what global rules and consumers say about routes: see established.go.
-	index *radix.Txn[part]
+	index *radix.Tree[part]
 
 	// rejected is why data planes would reject one of the routes that have been placed.
 	rejected   error
@@ -177,26 +179,26 @@ func pluginsOf(v state.View, service *musterv1.Service, route *musterv1.Route) [
 // upstream finds where the route goes. A route whose connect timeout differs from that of the
 // upstream of its service, or of a shared one, has a copy of the cluster, for in Envoy that
 // timeout belongs to the cluster. So has one with plugins that count what happens there.
-func (c *routeCompiler) upstream(output *plugin.Output) (*musterv1.Upstream, string, []Resource) {
+func (c *routeCompiler) upstream(output *plugin.Output) (*routeUpstream, string, []Resource) {
 	c.responds = c.responds || output.Aborts || output.NewStatus || len(output.Answers) > 0
 	if output.Answered() {
-		return &musterv1.Upstream{}, "", nil
+		return noUpstream(), "", nil
 	}
-	up, owner := upstreamOf(c.view, c.route.GetUpstream(), c.route.GetUpstreamId())
+	up, owner := c.ownUpstream()
 	cluster, path := "", "upstream"
 	switch {
 	case up != nil && owner.ID == "":
 		owner = c.key
 	case up == nil:
-		up, owner = upstreamOf(c.view, c.service.GetUpstream(), c.service.GetUpstreamId())
+		up, owner = c.inheritedUpstream()
 		if up == nil && (output.NewStatus || len(output.Answers) > 0) {
 			// API7's answer without an upstream, which response-rewrite may change.
 			output.Answers = append(output.Answers, plugin.Answer{Status: 503})
-			return &musterv1.Upstream{}, "", nil
+			return noUpstream(), "", nil
 		}
 		if up == nil {
 			c.checkWithoutUpstream(output)
-			return &musterv1.Upstream{}, missingCluster, nil
+			return noUpstream(), missingCluster, nil
 		}
 		if owner.ID == "" {
 			owner, cluster = resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: c.service.GetId()}, serviceCluster(c.service.GetId())
@@ -206,16 +208,16 @@ func (c *routeCompiler) upstream(output *plugin.Output) (*musterv1.Upstream, str
 		cluster, path = upstreamCluster(owner.ID), ""
 	}
 	c.checkUpstream(up, owner, path, output)
-	c.checkReadTimeout(up, owner, path)
+	c.checkReadTimeout(up.Upstream, owner, path)
 	if output.Tuning.Cookie != nil && (up.GetType() != "chash" || up.GetHashOn() != "cookie") {
 		c.problem("plugins.affinity-cookie", resource.CodeConflict, "the upstream does not choose its nodes by a cookie", "give it type: chash, hash_on: cookie, and the cookie's name as key")
 	}
-	connect := seconds(c.route.GetTimeout().GetConnect(), connectTimeout(up))
+	connect := seconds(c.route.GetTimeout().GetConnect(), connectTimeout(up.Upstream))
 	tuning := output.Tuning
-	if cluster != "" && connect == connectTimeout(up) && tuning == (plugin.Tuning{}) {
+	if cluster != "" && connect == connectTimeout(up.Upstream) && tuning == (plugin.Tuning{}) {
 		return up, cluster, nil
 	}
-	resources, problems := clusterOf(routeCluster(c.route.GetId()), path, up, connect, tuning, c.hostsOf(owner)...)
+	resources, problems := clusterOf(routeCluster(c.route.GetId()), path, c.withNodes(up, owner), connect, tuning, c.hostsOf(owner)...)
 	for _, p := range problems {
 		p.Object = owner
 		c.problems = append(c.problems, p)
@@ -247,7 +249,7 @@ func (c *routeCompiler) enablesWebSockets() bool {
 }
 
 // template is the Route without what depends on the URI.
-func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugin.Output) *routev3.Route {
+func (c *routeCompiler) template(up *routeUpstream, cluster string, o *plugin.Output) *routev3.Route {
 	if cluster != "" && cluster != missingCluster {
 		c.clusters = append(c.clusters, cluster)
 	}
@@ -258,9 +260,9 @@ func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugi
 
 		RequestMirrorPolicies: o.Mirrors,
 	}
-	limitIdle(action, up, c.idleTimeout(up))
+	limitIdle(action, up, c.idleTimeout(up.Upstream))
 	switch {
-	case o.Rewrite.Host != "" && !choosesHost(up):
+	case o.Rewrite.Host != "" && !choosesHost(up.Upstream):
 		action.HostRewriteSpecifier = &routev3.RouteAction_HostRewriteLiteral{HostRewriteLiteral: o.Rewrite.Host}
 	case up.GetPassHost() == "rewrite":
 		action.HostRewriteSpecifier = &routev3.RouteAction_HostRewriteLiteral{HostRewriteLiteral: up.GetUpstreamHost()}
@@ -274,7 +276,7 @@ func (c *routeCompiler) template(up *musterv1.Upstream, cluster string, o *plugi
 	if len(o.Attributes) > 0 {
 		tracing = &routev3.Tracing{CustomTags: o.Attributes}
 	}
-	caller, private := c.hashCaller(up), slices.Clone(o.PrivateHeaders)
+	caller, private := c.hashCaller(up.Upstream), slices.Clone(o.PrivateHeaders)
 	if caller != nil { // a route removes headers before it adds any
 		private = slices.DeleteFunc(private, func(name string) bool { return name == wire.UserHeader })
 	}

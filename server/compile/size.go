@@ -109,6 +109,8 @@ type meter struct {
 	// drafts are about to be put into it, and take drafted bytes.
 	drafts  []draft
 	drafted int64
+	// peak is the most room that expect has asked for, together with the drafts.
+	peak int64
 
 	ctx   context.Context // nil without a limit
 	limit int64
@@ -166,10 +168,16 @@ func (m *meter) planResources(object resource.Key, resources []Resource) {
 
 // expect checks that there is room for something that will be counted later.
 func (m *meter) expect(object resource.Key, size int64) {
-	if m.limited() && (m.built+m.drafted+size > m.limit || m.ctx.Err() != nil) {
+	m.peak = max(m.peak, m.drafted+size)
+	if !m.hasRoom(size) {
 		m.drafts = append(m.drafts, draft{object, size})
 		panic(abandoned{}) // vet:allow within recovers it
 	}
+}
+
+// hasRoom reports whether the transaction may go on with that many more bytes.
+func (m *meter) hasRoom(size int64) bool {
+	return !m.limited() || (m.built+m.drafted+size <= m.limit && m.ctx.Err() == nil)
 }
 
 func (r *Resource) size() int64 {
@@ -198,26 +206,34 @@ func (c *routeCompiler) expect(route proto.Message) {
 // countObjects counts the changed objects themselves, with their secrets. Their sizes come from the
 // views: changes that were read from the history lack the secrets.
 func (t *txn) countObjects(changes []state.Change) {
-	count := func(v state.View, key resource.Key, sign int64) {
-		if e, found := v.Get(key); found {
-			stored, values := int64(proto.Size(e.Resource)), jsonValues(e.Resource.ProtoReflect())
-			served := stored
-			if e.Served() != e.Resource {
-				served = int64(proto.Size(e.Served()))
-			}
-			served += valueOverhead * values
-			t.allowance += sign * (defaultPerByte*stored + valueOverhead*min(values, stored/defaultValueBytes))
-			if key.Kind == musterv1.Kind_KIND_SSL {
-				t.allowance += sign * defaultPerSsl
-			}
-			t.meter.size += sign * served
-			t.meter.built += max(0, sign*served)
-		}
+	inOrder(t, len(changes), func(w *worker, i int) [2]objectCost {
+		return [2]objectCost{costOf(t.from.usage.view, changes[i].Key), costOf(w.view, changes[i].Key)}
+	}, func(_ int, costs [2]objectCost) {
+		before, after := costs[0], costs[1]
+		t.allowance += after.allowance - before.allowance
+		t.meter.size += after.size - before.size
+		t.meter.built += after.size
+	})
+}
+
+// objectCost is what an object itself adds to the compiled size, and to the default limit.
+type objectCost struct{ size, allowance int64 }
+
+func costOf(v state.View, key resource.Key) objectCost {
+	e, found := v.Get(key)
+	if !found {
+		return objectCost{}
 	}
-	for _, c := range changes {
-		count(t.from.usage.view, c.Key, -1)
-		count(t.view, c.Key, 1)
+	stored, values := int64(proto.Size(e.Resource)), jsonValues(e.Resource.ProtoReflect())
+	served := stored
+	if e.Served() != e.Resource {
+		served = int64(proto.Size(e.Served()))
 	}
+	cost := objectCost{served + valueOverhead*values, defaultPerByte*stored + valueOverhead*min(values, stored/defaultValueBytes)}
+	if key.Kind == musterv1.Kind_KIND_SSL {
+		cost.allowance += defaultPerSsl
+	}
+	return cost
 }
 
 // jsonValues counts the values in the free-form fields of a message, such as plugins and vars.

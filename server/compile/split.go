@@ -1,7 +1,6 @@
 package compile
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 
@@ -90,22 +89,12 @@ func (c *routeCompiler) whens(split plugin.Split) [][]*conditions {
 }
 
 // splitUpstream returns the group's upstream with an id and its cluster, or else that of the route's service.
-func (c *routeCompiler) splitUpstream(id string) (*musterv1.Upstream, string) {
-	up, _ := upstreamOf(c.view, nil, id)
+func (c *routeCompiler) splitUpstream(id string) (*routeUpstream, string) {
+	up := c.sharedUpstream(id)
 	if named := c.serviceUpstream(id); up == nil && named != nil {
 		return named, namedCluster(c.service.GetId(), id)
 	}
 	return up, upstreamCluster(id)
-}
-
-// serviceUpstream returns the upstream of the route's service with an id, or nil.
-func (c *routeCompiler) serviceUpstream(id string) *musterv1.Upstream {
-	for _, named := range c.service.GetUpstreams() {
-		if cmp.Or(named.GetId(), named.GetName()) == id {
-			return named
-		}
-	}
-	return nil
 }
 
 // shares makes a route for each upstream of a split.
@@ -125,8 +114,9 @@ func (c *routeCompiler) shares(split plugin.Split, o *plugin.Output, own func() 
 		}
 		switch up, cluster := c.splitUpstream(to.ID); {
 		case to.Upstream != nil:
-			c.checkUpstream(to.Upstream.Upstream, split.Origin, to.Path+".upstream", o)
-			a.route = c.template(to.Upstream.Upstream, to.Upstream.Cluster, o)
+			inline := reduceUpstream(to.Upstream.Upstream)
+			c.checkUpstream(inline, split.Origin, to.Path+".upstream", o)
+			a.route = c.template(inline, to.Upstream.Cluster, o)
 		case to.ID == "":
 			a.route = own()
 		case up == nil:

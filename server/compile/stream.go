@@ -43,6 +43,24 @@ func (t *txn) streamsOf(service string) {
 	}
 }
 
+// scheduleStreams has the stream routes compiled if one of them uses a service or a shared upstream. It visits no other routes.
+func (t *txn) scheduleStreams(key resource.Key) {
+	if key.Kind == musterv1.Kind_KIND_SERVICE {
+		t.streamsOf(key.ID)
+	}
+	if key.Kind != musterv1.Kind_KIND_UPSTREAM {
+		return
+	}
+	for e := range t.view.All(musterv1.Kind_KIND_STREAM_ROUTE) {
+		r := e.Served().GetStreamRoute()
+		service, found := t.view.Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: r.GetServiceId()})
+		if r.GetUpstreamId() == key.ID || (found && service.Served().GetService().GetUpstreamId() == key.ID) {
+			t.streams = true
+			return
+		}
+	}
+}
+
 // streamListeners compiles the listeners for connections: those of the group and one for each port
 // that stream routes name. Envoy refuses a listener of which two filter chains match the same
 // connections, so of several routes the first by id has them.
@@ -202,7 +220,7 @@ func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*liste
 	if up.GetType() == "chash" {
 		return nil, nil, unsupported("", "its upstream hashes on a request attribute, which connections do not have", "use an upstream of type roundrobin or least_conn")
 	}
-	t.warn(key, append(unweightedNodes(up, owner, path), streamDifferences(up, owner, path)...))
+	t.warn(key, append(unweightedNodes(up).at(owner, path), streamDifferences(up, owner, path)...))
 	idle := streamIdle
 	if timeout := max(up.GetTimeout().GetRead(), up.GetTimeout().GetSend()); timeout > 0 {
 		idle = seconds(timeout, streamIdle)
@@ -222,7 +240,7 @@ func (t *txn) streamChain(r *musterv1.StreamRoute, l *musterv1.Listener) (*liste
 			MaxConnectAttempts: wrapperspb.UInt32(connectAttempts(up)),
 		})}}),
 	}
-	missing := append(t.missingClusters([]string{cluster}, nil), t.obstacles(shared)...)
+	missing := append(missingClusters(t.out.Root(), []string{cluster}, nil), t.obstacles(shared)...)
 	if r.GetTlsPassthrough() {
 		return chain, missing, nil
 	}

@@ -44,6 +44,7 @@ func (t *txn) warnOfTies() {
 			}
 		}
 	}
+	hosts.written = append(hosts.written, t.movedWinners()...)
 	var finder overlap.Finder
 	for _, at := range slices.SortedFunc(maps.Keys(crowded), func(a, b [2]string) int { return slices.Compare(a[:], b[:]) }) {
 		had, has := byPath(t.from.tree.neighbours(crowded[at])), byPath(t.after.neighbours(crowded[at]))
@@ -68,6 +69,35 @@ func (t *txn) warnOfTies() {
 		}
 		t.warnings = append(t.warnings, p)
 	}
+}
+
+// movedWinners returns the placements of the moved services that may take requests from a route of a wider host. New nodes may be
+// those of that route, whose guards the requests would then avoid. Only a group with routes in several tiers pays for the search.
+func (t *txn) movedWinners() (winners []*placement) {
+	open := t.after.open.Root()
+	_, first, found := open.Minimum()
+	_, last, _ := open.Maximum()
+	if !found || (t.after.exact.Len() == 0 && first.host == last.host) {
+		return nil
+	}
+	wider := map[tier][]tier{}
+	for _, service := range t.movedServices {
+		for e := range t.view.RoutesOf(service) {
+			if _, compiled := t.todo[e.Key.ID]; compiled {
+				continue
+			}
+			route, _ := t.routes.Get([]byte(e.Key.ID))
+			for _, p := range route.placements {
+				if _, known := wider[p.tier]; !known {
+					wider[p.tier] = slices.DeleteFunc(widerTiers(p.tier), func(l tier) bool { return !holds(open, string(openKey(l, ""))) })
+				}
+				if slices.ContainsFunc(wider[p.tier], func(l tier) bool { return holds(open, string(openKey(l, p.node()))) }) {
+					winners = append(winners, p)
+				}
+			}
+		}
+	}
+	return winners
 }
 
 // changedFor returns the route if it has changed, else a changed object from which it inherits, else the zero key.

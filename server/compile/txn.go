@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"cmp"
 	"maps"
 	"reflect"
 	"slices"
@@ -16,9 +17,9 @@ import (
 // txn makes the next Compiled: first from the changed objects, then from routes, then what
 // many objects share.
 type txn struct {
-	from    *Compiled
-	view    state.View
-	plugins *plugin.Plugins
+	from *Compiled
+	// worker is that of the transaction's own goroutine, whose meter counts the result.
+	worker
 
 	tree    *treeTxn
 	after   tree
@@ -29,8 +30,6 @@ type txn struct {
 	out     *radix.Txn[*Resource]
 	raw     *radix.Txn[*Resource]
 
-	acceptance acceptance
-
 	// todo lists the routes to compile, by id.
 	todo map[string]struct{}
 	// touched are the xDS resources that may differ, nil for those that were removed or may be
@@ -38,6 +37,8 @@ type txn struct {
 	touched map[Key]*Resource
 	// changed are the changed objects.
 	changed map[resource.Key]struct{}
+	// movedServices are the ids of the services whose nodes have changed, and whose routes are not compiled for that.
+	movedServices []string
 	// codeUsers are the objects that were compiled for a changed custom plugin.
 	codeUsers map[resource.Key]struct{}
 	// unique are the changed objects' parts with values that no two objects may have.
@@ -62,14 +63,11 @@ type txn struct {
 	problems resource.Problems
 	warnings resource.Problems
 	faults   []fault
-	// checked holds the results of obstacles.
-	checked map[resource.Key]resource.Problems
 	// closedByRules is why all routes are closed, if they are.
 	closedByRules resource.Problems
 	// consumers says whether the consumers that were compiled are served, by username.
 	consumers map[string]bool
 
-	meter *meter
 	// allowance is that of usage, for the view.
 	allowance int64
 }
@@ -77,12 +75,12 @@ type txn struct {
 func (c *Compiled) txn(v state.View) *txn {
 	plugins := pluginsOfGroup(c.fixed.plugins, v)
 	return &txn{
-		from: c, view: v, plugins: plugins, acceptance: newAcceptance(plugins),
+		from: c, worker: newWorker(v, plugins, &meter{size: c.usage.size}),
 		tree: c.tree.txn(), routes: c.routes.Txn(), owned: c.owned.Txn(), parts: c.parts.Txn(), partsOf: c.partsOf.Txn(), keysByAge: c.keysByAge,
 		out: c.out.Txn(), raw: c.raw.Txn(), challenges: c.challenges, bodyLimit: c.bodyLimit, keepsSlashes: plugins.KeepsSlashes(),
 		todo: map[string]struct{}{}, touched: map[Key]*Resource{}, stale: map[string]struct{}{},
-		changed: map[resource.Key]struct{}{}, checked: map[resource.Key]resource.Problems{}, consumers: map[string]bool{},
-		codeUsers: map[resource.Key]struct{}{}, meter: &meter{size: c.usage.size}, allowance: c.usage.allowance,
+		changed: map[resource.Key]struct{}{}, consumers: map[string]bool{},
+		codeUsers: map[resource.Key]struct{}{}, allowance: c.usage.allowance,
 	}
 }
 
@@ -170,18 +168,57 @@ func (t *txn) begin() {
 	t.put(badRequestHost())
 }
 
-// object compiles an object, or removes one that was deleted.
+// objects compiles the changed objects, and schedules the routes that can see the changes.
+func (t *txn) objects(changes []state.Change) {
+	inOrder(t, len(changes), func(w *worker, i int) *preparedService {
+		return w.prepareService(changes[i].Key)
+	}, func(i int, service *preparedService) {
+		change, problems := changes[i], len(t.problems)
+		// A new secret leaves the object itself as it is.
+		if change.Before == nil || change.After == nil || change.Before.Resource != change.After.Resource {
+			t.changed[change.Key] = struct{}{}
+		}
+		t.objectAlone(change.Key, service)
+		if len(t.problems) > problems || !t.scheduleDetailReaders(change) { // a problem may close the routes
+			t.scheduleUsers(change.Key)
+		}
+	})
+}
+
+// object compiles an object, or removes one that was deleted, and schedules all routes that use it.
 func (t *txn) object(key resource.Key) {
+	t.objectAlone(key, t.prepareService(key))
+	t.scheduleUsers(key)
+}
+
+// scheduleUsers has the routes and stream routes of a service, upstream or plugin config compiled.
+func (t *txn) scheduleUsers(key resource.Key) {
+	switch key.Kind {
+	case musterv1.Kind_KIND_SERVICE:
+		t.streamsOf(key.ID)
+		for e := range t.view.RoutesOf(key.ID) {
+			t.todo[e.Key.ID] = struct{}{}
+		}
+	case musterv1.Kind_KIND_UPSTREAM, musterv1.Kind_KIND_PLUGIN_CONFIG:
+		t.referrers(key)
+	}
+}
+
+// objectAlone is object without scheduleUsers. service is the result of prepareService.
+func (t *txn) objectAlone(key resource.Key, service *preparedService) {
 	var r *musterv1.Resource
 	if e, found := t.view.Get(key); found {
 		r = e.Served()
+	}
+	if service != nil {
+		t.checked[key] = service.obstacles
 	}
 	if effect := t.effectOn(key); effect == closesDependents {
 		t.fail(key, effect, t.obstacles(key))
 	}
 	switch key.Kind {
 	case musterv1.Kind_KIND_SERVICE:
-		t.service(key, r.GetService())
+		t.service(key, service)
 	case musterv1.Kind_KIND_UPSTREAM:
 		t.upstream(key, r.GetUpstream())
 	case musterv1.Kind_KIND_PLUGIN_CONFIG:
@@ -189,8 +226,9 @@ func (t *txn) object(key resource.Key) {
 		t.problem(key, problems...)
 		t.fail(key, withoutPlugin, output.Skipped)
 		t.share(key, output.Parts)
-		t.own(key, t.brought(key, output, nil))
-		t.referrers(key)
+		resources, problems := clustersOf(output, t.meter, key, nil)
+		t.problem(key, problems...)
+		t.own(key, resources)
 	case musterv1.Kind_KIND_CUSTOM_PLUGIN:
 		t.customPlugin(key, r.GetCustomPlugin())
 	case musterv1.Kind_KIND_ROUTE:
@@ -235,33 +273,52 @@ func (t *txn) object(key resource.Key) {
 	}
 }
 
-// service compiles the clusters of a service and schedules its routes.
-func (t *txn) service(key resource.Key, s *musterv1.Service) {
-	var resources []Resource
-	t.streamsOf(key.ID)
-	if s != nil {
-		resources = t.clusters(key, s)
+// preparedService is a compiled service that is not part of the compilation yet.
+type preparedService struct {
+	resources                    []Resource
+	parts                        []plugin.Part
+	obstacles, problems, skipped resource.Problems
+}
+
+// prepareService compiles the clusters and plugins of a service, which may have been deleted. It returns nil for a key of another kind.
+func (w *worker) prepareService(key resource.Key) *preparedService {
+	if key.Kind != musterv1.Kind_KIND_SERVICE {
+		return nil
+	}
+	var s *musterv1.Service
+	if e, found := w.view.Get(key); found {
+		s = e.Served().GetService()
+	}
+	p := &preparedService{obstacles: w.obstacles(key)}
+	add := func(name, path string, u *musterv1.Upstream) {
+		resources, problems := clusterOf(name, path, u, connectTimeout(u), plugin.Tuning{}, s.GetHosts()...)
+		w.meter.planResources(key, resources)
+		p.resources, p.problems = append(p.resources, resources...), append(p.problems, problems...)
+	}
+	if s.GetUpstream() != nil {
+		add(serviceCluster(s.GetId()), "upstream", s.GetUpstream())
+	}
+	for i, u := range s.GetUpstreams() {
+		add(namedCluster(s.GetId(), cmp.Or(u.GetId(), u.GetName())), "upstreams["+itoa(i)+"]", u)
 	}
 	output, problems := &plugin.Output{}, resource.Problems(nil)
 	if s.GetType() == "stream" {
-		_, problems = t.plugins.Streams(s, nil)
+		_, problems = w.plugins.Streams(s, nil)
 	} else {
-		output, problems = t.plugins.Compile(key, plugin.Merge(s, nil))
+		output, problems = w.plugins.Compile(key, plugin.Merge(s, nil))
 	}
-	t.problem(key, problems...)
-	t.fail(key, withoutPlugin, output.Skipped)
-	t.share(key, output.Parts)
-	t.own(key, append(resources, t.brought(key, output, s.GetHosts())...))
-	for e := range t.view.RoutesOf(key.ID) {
-		t.todo[e.Key.ID] = struct{}{}
-	}
+	brought, more := clustersOf(output, w.meter, key, s.GetHosts())
+	p.resources, p.problems = append(p.resources, brought...), slices.Concat(p.problems, problems, more)
+	p.parts, p.skipped = output.Parts, output.Skipped
+	return p
 }
 
-// brought compiles the upstreams that an object's plugins need.
-func (t *txn) brought(key resource.Key, output *plugin.Output, hosts []string) []Resource {
-	resources, problems := clustersOf(output, t.meter, key, hosts)
-	t.problem(key, problems...)
-	return resources
+// service puts a service into the compilation.
+func (t *txn) service(key resource.Key, p *preparedService) {
+	t.problem(key, p.problems...)
+	t.fail(key, withoutPlugin, p.skipped)
+	t.share(key, p.parts)
+	t.own(key, p.resources)
 }
 
 // upstream compiles the cluster of an upstream that services and routes share.
@@ -273,7 +330,6 @@ func (t *txn) upstream(key resource.Key, u *musterv1.Upstream) {
 		t.problem(key, problems...)
 	}
 	t.own(key, resources)
-	t.referrers(key)
 }
 
 // referrers has the routes compiled that an object acts on by reference.
@@ -297,81 +353,88 @@ func (t *txn) referrers(key resource.Key) {
 	}
 }
 
-func (t *txn) clusters(key resource.Key, s *musterv1.Service) []Resource {
-	var out []Resource
-	add := func(name, path string, u *musterv1.Upstream) {
-		resources, problems := clusterOf(name, path, u, connectTimeout(u), plugin.Tuning{}, s.GetHosts()...)
-		t.problem(key, problems...)
-		t.meter.planResources(key, resources)
-		out = append(out, resources...)
-	}
-	if s.GetUpstream() != nil {
-		add(serviceCluster(s.GetId()), "upstream", s.GetUpstream())
-	}
-	for i, u := range s.GetUpstreams() {
-		name := u.GetId()
-		if name == "" {
-			name = u.GetName()
-		}
-		add(namedCluster(s.GetId(), name), "upstreams["+itoa(i)+"]", u)
-	}
-	return out
+// preparedRoute is a compiled route that is not part of the compilation yet.
+type preparedRoute struct {
+	compiledRoute
+	problems, warnings resource.Problems
+	// closedBy is why the route is closed, if it is.
+	closedBy resource.Problems
+}
+
+// routeInputs is what routes read of a transaction. It is immutable, so no route depends on those that are compiled before it.
+type routeInputs struct {
+	index         *radix.Tree[part]
+	out           *radix.Tree[*Resource]
+	bodyLimit     plugin.GlobalBodyLimit
+	closedByRules resource.Problems
 }
 
 // compileRoutes compiles the scheduled routes and edits the tree.
 func (t *txn) compileRoutes() {
 	t.scheduleReaders()
+	if len(t.todo) == 0 {
+		return
+	}
 	// In order, here and below: writing neighbours of the trees together takes a third less
 	// time.
-	for _, id := range slices.Sorted(maps.Keys(t.todo)) {
-		key := resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: id}
-		old, _ := t.routes.Get([]byte(id))
-		r := t.route(key)
-		t.own(key, r.resources)
-		t.place(old.placements, r.placements)
-		t.share(key, r.parts)
-		if r.size == 0 {
-			t.routes.Delete([]byte(id))
-		} else {
-			t.routes.Insert([]byte(id), r.placedRoute)
-		}
-		t.meter.replace(old.size, r.size)
-	}
+	ids := slices.Sorted(maps.Keys(t.todo))
+	in := routeInputs{t.parts.Commit(), t.out.Commit(), t.bodyLimit, t.closedByRules}
+	inOrder(t, len(ids), func(w *worker, i int) preparedRoute {
+		return w.prepareRoute(in, resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: ids[i]})
+	}, func(i int, r preparedRoute) {
+		t.route(resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: ids[i]}, r)
+	})
 }
 
-// routeCompiler returns the compiler of a stored route.
-func (t *txn) routeCompiler(e *state.Entry) *routeCompiler {
-	c := &routeCompiler{plugins: t.plugins, view: t.view, route: e.Served().GetRoute(), key: e.Key, bodyLimit: t.bodyLimit, index: t.parts, acceptance: t.acceptance, meter: t.meter}
+// prepareRoute compiles a route, or closes it.
+func (w *worker) prepareRoute(in routeInputs, key resource.Key) preparedRoute {
+	e, found := w.view.Get(key)
+	if !found || !enabled(e.Served().GetRoute().Status) {
+		return preparedRoute{}
+	}
+	c := &routeCompiler{
+		plugins: w.plugins, view: w.view, route: e.Served().GetRoute(), key: key, bodyLimit: in.bodyLimit, index: in.index,
+		acceptance: w.acceptance, meter: w.meter, inheritance: inheritance{upstreams: w.upstreams},
+	}
+	var service *musterv1.Service
 	if id := c.route.GetServiceId(); id != "" {
-		if s, found := t.view.Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: id}); found {
-			c.service = s.Served().GetService()
+		if s, found := w.view.Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: id}); found {
+			service = s.Served().GetService()
 		} else {
 			c.problem("service_id", resource.CodeReference, "there is no service "+id, "")
 		}
 	}
-	return c
-}
-
-// route compiles a route, or closes it.
-func (t *txn) route(key resource.Key) compiledRoute {
-	e, found := t.view.Get(key)
-	if !found || !enabled(e.Served().GetRoute().Status) {
-		return compiledRoute{}
-	}
-	c := t.routeCompiler(e)
-	conditions, r := c.compileFitting()
-	t.problem(key, c.problems...)
-	t.warn(key, c.warnings)
-	if len(t.obstacles(key)) > 0 {
+	c.inherit(service)
+	conditions, compiled := c.compileFitting()
+	r := preparedRoute{compiledRoute: compiled, problems: c.problems, warnings: c.warnings}
+	if len(w.obstacles(key)) > 0 {
 		conditions.n = unknownConditions
 	}
 	refused, _ := c.problems.Warnings()
-	if t.fail(key, closedRoute, slices.Concat(t.routeObstacles(c.service, c.route), t.closedByRules, refused, t.missingClusters(c.clusters, r.resources))) {
+	r.closedBy = slices.Concat(w.routeObstacles(service, c.route), in.closedByRules, refused, missingClusters(in.out.Root(), c.clusters, r.resources))
+	if len(r.closedBy) > 0 {
 		placements := c.closed(conditions)
-		return compiledRoute{placedRoute: placedRoute{placements, c.size}}
+		r.compiledRoute = compiledRoute{placedRoute: placedRoute{placements, c.size}}
 	}
-	t.fail(key, withoutPlugin, r.skipped)
 	return r
+}
+
+// route puts a route into the compilation.
+func (t *txn) route(key resource.Key, r preparedRoute) {
+	t.problem(key, r.problems...)
+	t.warn(key, r.warnings)
+	t.fail(key, closedRoute, r.closedBy)
+	t.fail(key, withoutPlugin, r.skipped)
+	old, _ := t.routes.Get([]byte(key.ID))
+	t.own(key, r.resources)
+	t.place(old.placements, r.placements)
+	t.share(key, r.parts)
+	if r.size == 0 {
+		t.routes.Delete([]byte(key.ID))
+	} else {
+		t.routes.Insert([]byte(key.ID), r.placedRoute)
+	}
+	t.meter.replace(old.size, r.size)
 }
 
 // place edits the tree by what differs between a route's placements before and after.

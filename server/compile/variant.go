@@ -65,7 +65,7 @@ func (c *routeCompiler) variants(configs []plugin.Configured) []variant {
 				seen = append(seen, p)
 			}
 		}
-		output, problems := c.plugins.CompileRoute(c.service, c.route, seen)
+		output, problems := c.plugins.CompileRoute(c.serviceForPlugins(), c.route, seen)
 		c.problems, c.programs = append(c.problems, problems...), append(c.programs, output.Programs...)
 		c.announce(output)
 		c.redirectEarly(output, seen)
@@ -111,7 +111,7 @@ func (c *routeCompiler) redirectEarly(output *plugin.Output, configs []plugin.Co
 	}
 	early := output
 	if len(earlier) < len(configs) || len(output.Programs) > 0 {
-		early, _ = c.plugins.CompileRoute(c.service, c.route, earlier) // all of them were compiled for output
+		early, _ = c.plugins.CompileRoute(c.serviceForPlugins(), c.route, earlier) // all of them were compiled for output
 		c.programs = append(c.programs, early.Programs...)
 		c.announce(early)
 	}

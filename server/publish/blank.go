@@ -3,6 +3,7 @@ package publish
 import (
 	"slices"
 
+	"github.com/musterhq/muster/internal/parallel"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/server/compile"
 	"github.com/musterhq/muster/server/snapshot"
@@ -18,7 +19,7 @@ type blank struct {
 }
 
 func compileBlank() blank {
-	compiled, delta, _ := compile.Full(state.View{})
+	compiled, delta, _ := compile.FullWith(parallel.Run, state.View{})
 	return blank{compiled, delta.Upsert, snapshot.Empty("blank", 0).Next(wire.Version{Revision: 1}, delta)}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/musterhq/muster/internal/display"
+	"github.com/musterhq/muster/internal/parallel"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/failpoint"
 	"github.com/musterhq/muster/raftstore/state"
@@ -156,6 +157,7 @@ func poll(ctx context.Context, interval time.Duration, ok func() bool) bool {
 // publishGroup makes next the served state of a group, or removes the group if next is nil. Calls
 // for one id must not overlap.
 func (p *Publisher) publishGroup(id string, next *state.Group) {
+	defer parallel.Occupy()()
 	g := p.group(id)
 	if next == nil {
 		if g != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/musterhq/muster/internal/parallel"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
 	"github.com/musterhq/muster/server/compile"
@@ -34,6 +35,7 @@ func (p *Publisher) Trial(ctx context.Context, limit compile.Limit, base *compil
 	case <-ctx.Done():
 		return nil, nil, ctx.Err()
 	}
+	defer parallel.Occupy()()
 	g := p.group(before.ID())
 	if g != nil {
 		defer p.timed(g, p.cfg.Now())
@@ -57,7 +59,7 @@ func (p *Publisher) Trial(ctx context.Context, limit compile.Limit, base *compil
 func (p *Publisher) compiledOf(st *state.Group) (compiled *compile.Compiled) {
 	switch pub := p.nearest(st); {
 	case pub == nil:
-		compiled, _, _ = compile.Full(st.View())
+		compiled, _, _ = compile.FullWith(parallel.Run, st.View())
 	case pub.source() == st:
 		compiled = pub.compiled
 	case pub.staged != nil && pub.group.Stable().View() == st.View():

@@ -84,8 +84,8 @@ func (o *Output) routeForCode() *luaapi.Route {
 	if len(route.Hosts) == 0 {
 		route.Hosts = o.service.GetHosts()
 	}
-	if len(route.Labels) == 0 {
-		route.Labels = o.service.GetLabels()
+	if len(route.Labels) == 0 && o.service != nil {
+		route.Labels = o.serviceLabels()
 	}
 	return route
 }

@@ -91,7 +91,7 @@ func compileOPA(out *Output, config Config) {
 	}
 	if s := out.service; s != nil && config.GetFields()["with_service"].GetBoolValue() {
 		out.JudgedAs(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: s.GetId()})
-		objects["service"] = opaObject{ID: s.GetId(), Name: s.GetName(), Hosts: s.GetHosts(), Labels: s.GetLabels()}
+		objects["service"] = opaObject{ID: s.GetId(), Name: s.GetName(), Hosts: s.GetHosts(), Labels: out.serviceLabels()}
 	}
 	if len(objects) > 0 {
 		fields["objects"], out.owner = objects, out.object // each route needs a configuration of its own

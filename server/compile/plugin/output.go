@@ -98,6 +98,8 @@ type Output struct {
 	// route is the object if that is a route, with its service if it has one.
 	route   *musterv1.Route
 	service *musterv1.Service
+	// serviceLabels is set together with service, which is reduced: see RouteService.
+	serviceLabels func() map[string]string
 	// realIP reports whether the plugin real-ip says who the client is.
 	realIP bool
 	// bodyReaders has the max_req_body_size of each plugin that reads bodies, and a zero value for code that does.

@@ -182,10 +182,21 @@ func (s *Plugins) Compile(object resource.Key, configs []Configured) (*Output, r
 	return s.compile(object, configs, func(p *Plugin, out *Output, c Config) { p.Compile(out, c) })
 }
 
+// RouteService is the service of a route. Most changes of a service leave its reduced value as it is, and compile no route.
+type RouteService struct {
+	// Reduced has no upstreams and times, and no label but the owner's.
+	Reduced *musterv1.Service
+	// Labels returns all labels, and makes the route depend on them.
+	Labels func() map[string]string
+}
+
 // CompileRoute is Compile for a route, about which plugins may tell others. The service may be nil.
-func (s *Plugins) CompileRoute(service *musterv1.Service, route *musterv1.Route, configs []Configured) (*Output, resource.Problems) {
+func (s *Plugins) CompileRoute(service *RouteService, route *musterv1.Route, configs []Configured) (*Output, resource.Problems) {
 	out, problems := s.compile(resource.Key{Kind: musterv1.Kind_KIND_ROUTE, ID: route.GetId()}, configs, func(p *Plugin, out *Output, c Config) {
-		out.service, out.route = service, route
+		out.route = route
+		if service != nil {
+			out.service, out.serviceLabels = service.Reduced, service.Labels
+		}
 		p.Compile(out, c)
 	})
 	return out, append(problems, out.compileProgram()...)

@@ -10,6 +10,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/internal/reduced"
 )
 
 // Difference is two views of a group, and the changes that lead from one to the other.
@@ -51,7 +52,10 @@ func (d Difference) Near(routes []*state.Entry) iter.Seq[*state.Entry] {
 
 // Rerouted returns the routes of After that are new, match other requests, or have other guards or another owner than before.
 func (d Difference) Rerouted() (routes []*state.Entry) {
-	for _, c := range d.routes(func(c state.Change) bool { return c.Key.Kind != musterv1.Kind_KIND_UPSTREAM }) {
+	follow := func(c state.Change) bool {
+		return c.Key.Kind != musterv1.Kind_KIND_UPSTREAM && !reduced.Equal(resourceOf(c.Before), resourceOf(c.After))
+	}
+	for _, c := range d.routes(follow) {
 		routeExists := c.Key.Kind == musterv1.Kind_KIND_ROUTE && c.After != nil
 		changesOwner := c.Before.Owner() != c.After.Owner()
 		if routeExists && (d.moves(c) || d.changesGuards(c) || changesOwner) {

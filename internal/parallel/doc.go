@@ -1,0 +1,2 @@
+// Package parallel spreads work over the cores that the process does not need otherwise.
+package parallel
