@@ -31,7 +31,8 @@ func (g *Gateway) decodePart(name string, body *anypb.Any) (*routePart, error) {
 		return nil, err
 	}
 	messages := m.GetRoutes()
-	if m.Routes = nil; proto.Size(m) > 0 {
+	m.Routes = nil
+	if proto.Size(m) > 0 {
 		return nil, errors.New("a part of the catch-all has other fields than routes")
 	}
 	routes, err := g.newRoutes(messages)
@@ -101,7 +102,8 @@ func (ps *routeParts) with(changed []*routePart, removed []string) *routeParts {
 	for prefix, routes := range added {
 		before, _ := byPrefix.Get([]byte(prefix))
 		routes = slices.DeleteFunc(slices.Concat(before, routes), func(r partRoute) bool { return gone[r.part] })
-		if slices.SortFunc(routes, partRoute.compare); len(routes) > 0 {
+		slices.SortFunc(routes, partRoute.compare)
+		if len(routes) > 0 {
 			byPrefix.Insert([]byte(prefix), routes)
 		} else {
 			byPrefix.Delete([]byte(prefix))

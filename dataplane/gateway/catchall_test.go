@@ -85,7 +85,8 @@ func TestCatchAll_PartsRouteAsTheUndividedForm(t *testing.T) {
 			path := path("a;x", "c")
 			stripped, target := header(wire.PathHeader, strings.ReplaceAll(path, ";x", "")), path+pick("", "", "", "?q")
 			got, want := divided.do(http.MethodGet, target, stripped).status, whole.do(http.MethodGet, target, stripped).status
-			if statuses[got] = true; got != want {
+			statuses[got] = true
+			if got != want {
 				t.Fatalf("seed %d: %s gives %d, want %d, with %v", testseed.Value(), target, got, want, parts)
 			}
 		}

@@ -83,7 +83,7 @@ func TestCatchAll_PartsFollowChangesAndJoinToTheUndividedForm(t *testing.T) {
 			joined, reference := compiled.JoinedCatchAll(), compiled.ReferenceCatchAll()
 			_, _, sealed := wire.CutSeal(client[compile.Key{TypeURL: wire.VirtualHostType, Name: compile.CatchAll}].Body)
 			divided[sealed]++
-			if len(joined) != compiled.CatchAllSize() || distinct && !bytes.Equal(joined, reference) {
+			if len(joined) != compiled.CatchAllSize() || (distinct && !bytes.Equal(joined, reference)) {
 				t.Fatalf("seed %d, step %d: the parts join to %d bytes, which count as %d, and are not the %d of the undivided form",
 					testseed.Value(), step, len(joined), compiled.CatchAllSize(), len(reference))
 			}
@@ -125,7 +125,8 @@ func TestCatchAll_AChangeSendsFewRoutesInEveryShape(t *testing.T) {
 		after, delta, problems := before.Next(s.commit(stored(t, "routes: [{id: r500, upstream_id: u, plugins: {cors: {}}, "+fmt.Sprintf(format, 500)+"}]")))
 		var sent int
 		for _, r := range delta.Upsert {
-			if sent += len(r.Body); !wire.InCatchAll(r.TypeURL, r.Name) {
+			sent += len(r.Body)
+			if !wire.InCatchAll(r.TypeURL, r.Name) {
 				t.Errorf("%s: %s is sent", name, r.Name)
 			}
 		}

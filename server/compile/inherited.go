@@ -170,9 +170,7 @@ func (t *txn) scheduleDetailReaders(change state.Change) bool {
 	}
 	if !reduced.EqualUpstreams(before, after, sameNodes) {
 		schedule(nodeReaders)
-		if after.GetService() != nil {
-			t.movedServices = append(t.movedServices, change.Key.ID)
-		}
+		t.moved = append(t.moved, change.Key)
 	}
 	if !maps.Equal(before.GetService().GetLabels(), after.GetService().GetLabels()) {
 		schedule(labelReaders)

@@ -19,7 +19,7 @@ import (
 func (t *txn) warnOfTies() {
 	before, after := &routeReader{view: t.from.usage.view}, &routeReader{view: t.view}
 	ids := maps.Keys(t.todo)
-	after.written = func(r *musterv1.Route) bool { return t.changedFor(r) != resource.Key{} }
+	after.written = func(r *musterv1.Route) bool { return t.changedFor(r) != resource.Key{} || t.leadsToChangedUpstream(r) }
 	if t.ruleSet && len(before.globalGuards()) > 0 && !before.globalGuards().Equal(after.globalGuards()) {
 		// The rules may have made up for a guard that a route lacks.
 		after.written = func(*musterv1.Route) bool { return true }
@@ -71,7 +71,7 @@ func (t *txn) warnOfTies() {
 	}
 }
 
-// movedWinners returns the placements of the moved services that may take requests from a route of a wider host. New nodes may be
+// movedWinners returns the placements of the moved services and upstreams that may take requests from a route of a wider host. New nodes may be
 // those of that route, whose guards the requests would then avoid. Only a group with routes in several tiers pays for the search.
 func (t *txn) movedWinners() (winners []*placement) {
 	open := t.after.open.Root()
@@ -81,12 +81,12 @@ func (t *txn) movedWinners() (winners []*placement) {
 		return nil
 	}
 	wider := map[tier][]tier{}
-	for _, service := range t.movedServices {
-		for e := range t.view.RoutesOf(service) {
-			if _, compiled := t.todo[e.Key.ID]; compiled {
+	for _, moved := range t.moved {
+		for _, id := range t.routesLeadingTo(moved) {
+			if _, compiled := t.todo[id]; compiled {
 				continue
 			}
-			route, _ := t.routes.Get([]byte(e.Key.ID))
+			route, _ := t.routes.Get([]byte(id))
 			for _, p := range route.placements {
 				if _, known := wider[p.tier]; !known {
 					wider[p.tier] = slices.DeleteFunc(widerTiers(p.tier), func(l tier) bool { return !holds(open, string(openKey(l, ""))) })
@@ -98,6 +98,35 @@ func (t *txn) movedWinners() (winners []*placement) {
 		}
 	}
 	return winners
+}
+
+// routesLeadingTo returns the ids of the routes of a service, or of those that name an upstream themselves or by their service.
+func (t *txn) routesLeadingTo(key resource.Key) (ids []string) {
+	switch key.Kind {
+	case musterv1.Kind_KIND_ROUTE:
+		return []string{key.ID}
+	case musterv1.Kind_KIND_SERVICE:
+		for e := range t.view.RoutesOf(key.ID) {
+			ids = append(ids, e.Key.ID)
+		}
+	case musterv1.Kind_KIND_UPSTREAM:
+		for e := range t.view.Referrers(key) {
+			if e.Key.Kind != musterv1.Kind_KIND_UPSTREAM {
+				ids = append(ids, t.routesLeadingTo(e.Key)...)
+			}
+		}
+	}
+	return ids
+}
+
+// leadsToChangedUpstream reports whether a route or its service names a shared upstream that has changed.
+func (t *txn) leadsToChangedUpstream(r *musterv1.Route) bool {
+	id := r.GetUpstreamId()
+	if service, found := t.view.Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: r.GetServiceId()}); found && id == "" {
+		id = service.Resource.GetService().GetUpstreamId()
+	}
+	_, changed := t.changed[resource.Key{Kind: musterv1.Kind_KIND_UPSTREAM, ID: id}]
+	return changed
 }
 
 // changedFor returns the route if it has changed, else a changed object from which it inherits, else the zero key.

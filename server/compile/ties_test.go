@@ -289,3 +289,20 @@ func TestHosts_ANewWayToGuardedNodesIsABypass(t *testing.T) {
 		}
 	}
 }
+
+func TestHosts_ASharedUpstreamThatMovesToGuardedNodesIsABypass(t *testing.T) {
+	const guarded = `{id: admin, uri: /admin/*, upstream: {nodes: {"10.0.0.1:80": 1}}, plugins: {key-auth: {}}}`
+	for _, open := range []string{"upstream_id: u", "service_id: s"} {
+		for nodes, bypass := range map[string]bool{`{"10.0.0.1:80": 1}`: true, `{"10.0.0.1:80": 1, "10.0.0.2:80": 1}`: true, `{"10.0.0.3:80": 1}`: false} {
+			st := newStore(t)
+			view, _ := st.commitYAML(`upstreams: [{id: u, nodes: {"10.0.0.2:80": 1}}]
+services: [{id: s, upstream_id: u}]
+routes: [` + guarded + `, {id: all, host: a.test, uri: /*, ` + open + `}]`)
+			compiled, _, _ := compile.Full(view)
+			compiled, _, _ = compiled.Next(st.commitYAML("upstreams: [{id: u, nodes: " + nodes + "}]"))
+			if slices.ContainsFunc(compiled.Warnings(), overlap.IsBypass) != bypass {
+				t.Errorf("%s, %s: got %v", open, nodes, compiled.Warnings())
+			}
+		}
+	}
+}

@@ -37,8 +37,8 @@ type txn struct {
 	touched map[Key]*Resource
 	// changed are the changed objects.
 	changed map[resource.Key]struct{}
-	// movedServices are the ids of the services whose nodes have changed, and whose routes are not compiled for that.
-	movedServices []string
+	// moved are the services and upstreams whose nodes have changed, and whose routes are not compiled for that.
+	moved []resource.Key
 	// codeUsers are the objects that were compiled for a changed custom plugin.
 	codeUsers map[resource.Key]struct{}
 	// unique are the changed objects' parts with values that no two objects may have.

@@ -34,7 +34,8 @@ func (h hostTable) bodies(divided bool) map[string]string {
 			head += h.parts[name]
 		}
 	}
-	if all[wire.CatchAll] = head; divided {
+	all[wire.CatchAll] = head
+	if divided {
 		all[wire.CatchAll] = string(wire.SealHead([]byte(head), digest))
 	}
 	return all
@@ -81,7 +82,8 @@ func (f *follower) follow(t *rapid.T, to *Set) {
 		if strings.Contains(name, wire.CatchAllPartPrefix) {
 			t.Fatalf("the client hears of %s", name)
 		}
-		if delete(f.held, name); r != nil {
+		delete(f.held, name)
+		if r != nil {
 			f.held[name] = r
 		}
 	}
