@@ -25,18 +25,15 @@ func (u *Update) withHeldParts(refused *Refused) []Refusal {
 	all, t := slices.Clone(all), u.Types[VirtualHostType]
 	for _, name := range slices.Concat(slices.Collect(maps.Keys(t.Upsert)), t.Remove) {
 		if wire.InCatchAll(VirtualHostType, name) && !named[name] {
-			all = append(all, Refusal{TypeURL: VirtualHostType, Name: name, Reason: heldPart})
+			all = append(all, Refusal{TypeURL: VirtualHostType, Name: name, Reason: "it waits for another part of the catch-all"})
 		}
 	}
 	return all
 }
 
-// heldPart is the reason for a change of the catch-all that is not refused itself.
-const heldPart = "it waits for another part of the catch-all"
-
 // touchRefusedParts offers all that is refused of the catch-all again if anything of it has been received. It returns the names
-// whose refusal the upstream knows already.
-func (s *session) touchRefusedParts() (known map[string]bool) {
+// that it has added.
+func (s *session) touchRefusedParts() (again map[string]bool) {
 	touched, received := s.touched[VirtualHostType], false
 	for name := range touched {
 		received = received || wire.InCatchAll(VirtualHostType, name)
@@ -44,19 +41,28 @@ func (s *session) touchRefusedParts() (known map[string]bool) {
 	if !received {
 		return nil
 	}
-	known = map[string]bool{}
-	for name, r := range s.refused[VirtualHostType] {
+	again = map[string]bool{}
+	for name := range s.refused[VirtualHostType] {
 		if _, resent := touched[name]; !resent && wire.InCatchAll(VirtualHostType, name) {
-			touched[name], known[name] = struct{}{}, r.Reason != heldPart
+			touched[name], again[name] = struct{}{}, true
 		}
 	}
-	return known
+	return again
 }
 
-// newlyRefused returns the refusals of which the upstream must be told.
-func (u *Update) newlyRefused(refused *Refused) *Refused {
-	known := func(r Refusal) bool { return r.TypeURL == VirtualHostType && u.again[r.Name] }
-	return &Refused{Resources: slices.DeleteFunc(slices.Clone(refused.Resources), known)}
+// reportable returns the refusals as the upstream is told of them. One that only the client has offered again counts against the head,
+// which comes with each change: the upstream may not have learnt of it before, and must not take the change for served.
+func (u *Update) reportable(refused *Refused) *Refused {
+	told := &Refused{}
+	for _, r := range refused.Resources {
+		switch {
+		case r.TypeURL != VirtualHostType || !u.again[r.Name]:
+			told.Resources = append(told.Resources, r)
+		case !u.again[wire.CatchAll]: // else the upstream has only retried another part
+			told.Add(r.TypeURL, wire.CatchAll, r.Name+": "+r.Reason)
+		}
+	}
+	return told
 }
 
 // undivided returns a data plane's state with the catch-all as one resource.

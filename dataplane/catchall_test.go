@@ -53,7 +53,7 @@ func TestSession_TheCatchAllChangesWholeOrNotAtAll(t *testing.T) {
 	want(t, "refused with another host", refused, "")
 
 	_, refused = push(hosts(headName+"@1.4.h4", partB+"@1.4.b4", partC+"@1.2.bad"), headName+"@1.4.h4", partB+"@1.4.b4", "-other")
-	want(t, "refused again", refused, "")
+	want(t, "refused again", refused, headName)
 	want(t, "in service after another part's change", names(c.s.applied, VirtualHostType), strings.Join(first, " "))
 
 	repaired := []string{headName + "@1.5.h5", partB + "@1.4.b4", partC + "@1.5.c5"}
@@ -102,5 +102,20 @@ func TestCache_PartsLeaveNoFileOfTheOldestFormat(t *testing.T) {
 		if !slices.Equal(formats, step.formats) {
 			t.Errorf("with %s, the formats are %v, want %v", step.entry, formats, step.formats)
 		}
+	}
+}
+
+func TestFallbackStore_PartsLeaveNoObjectOfTheOldestFormat(t *testing.T) {
+	at := newShelf()
+	store, own := testStore(t, at), &claim{}
+	for revision, entry := range []string{headName + "=whole", headName + "=other", partA + "=part", partA + "=other"} {
+		s := revisionOf(t, VirtualHostType, 1, uint64(revision+1), nil, entry)
+		if _, err := store.write(t.Context(), "id-of-g", s, []string{VirtualHostType}, verdicts{}, own); err != nil {
+			t.Fatal(err)
+		}
+	}
+	kept, err := store.Snapshots(t.Context(), "id-of-g")
+	if err != nil || len(kept) != 2 || kept[1].Revision != 3 {
+		t.Errorf("%+v, %v; want the revisions 4 and 3", kept, err)
 	}
 }

@@ -42,6 +42,7 @@ const mostReplacements = 3
 // have no order, as a release may also be rolled back. So the writer whose content changed last
 // wins, and writers that keep disagreeing stop writing.
 type claim struct {
+	storedFormat
 	// cached: no upstream has confirmed the content, which may be older than the store's.
 	cached bool
 
@@ -56,7 +57,7 @@ type claim struct {
 func (c *claim) follow(at version, now content) {
 	switch {
 	case at != c.at:
-		*c = claim{cached: c.cached, at: at, content: now}
+		*c = claim{storedFormat: c.storedFormat, cached: c.cached, at: at, content: now}
 	case now != c.content:
 		if !slices.Contains(c.former, c.content) {
 			c.former = append(c.former, c.content)

@@ -420,15 +420,14 @@ func (f *FallbackStore) write(ctx context.Context, group string, s *State, types
 	}
 	c.wrote(contested)
 	maps.DeleteFunc(known, func(o objectStamp, _ verdict) bool { return o.name == name })
-	return done, f.prune(ctx, all, name, at, known)
+	return done, f.prune(ctx, all, name, at, c.olderToKeep(s, f.cfg.Keep-1), known)
 }
 
-// prune removes excess snapshots. Invalid ones do not count. Invalid ones above the written
+// prune removes the snapshots before the written one but for so many. Invalid ones do not count. Invalid ones above the written
 // version stay for an operator to remove.
-func (f *FallbackStore) prune(ctx context.Context, all []KeptSnapshot, written string, at version, known verdicts) error {
+func (f *FallbackStore) prune(ctx context.Context, all []KeptSnapshot, written string, at version, left int, known verdicts) error {
 	ctx, cancel := f.withTimeout(ctx, 0)
 	defer cancel()
-	left := f.cfg.Keep - 1 // besides the one just written
 	for _, k := range all {
 		switch {
 		case k.Name == written || at.Less(k.version()):

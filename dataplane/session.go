@@ -415,7 +415,7 @@ func (s *session) done(u *Update, err error) []*pendingResponse {
 	s.touched = map[string]map[string]struct{}{}
 	if refused != nil {
 		s.keepRefused(u, refused)
-		blame(u.newlyRefused(refused), acks, manifest)
+		blame(u.reportable(refused), acks, manifest)
 	}
 	return acks
 }

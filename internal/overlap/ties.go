@@ -179,8 +179,9 @@ func (f *Finder) Compare(before, after []Entry) {
 
 // CompareHosts notes if a route for a host lacks a guard of one for a wider host or for none, whose path it shares. As in APISIX it gets the
 // requests at any priority, so the finding is no tie for [IsTie]. It is a bypass if the change opens a way to the guarded route's own nodes, unless
-// a higher priority says that this is meant. had returns the entries that the host had for the winner's paths before the change.
-func (f *Finder) CompareHosts(host string, winner, loser Entry, had func() []Entry) {
+// a higher priority says that this is meant. had returns the entries that the host had for the winner's paths before the change,
+// and earlier returns the loser as it was then, or nil.
+func (f *Finder) CompareHosts(host string, winner, loser Entry, had func() []Entry, earlier func() *Route) {
 	at := loser
 	if winner.Written {
 		at = winner
@@ -200,7 +201,7 @@ func (f *Finder) CompareHosts(host string, winner, loser Entry, had func() []Ent
 	exposed := func(was Entry) bool {
 		f.optional += was.match.cost(&winner.match)
 		return !was.mocks && was.match.covers(&winner.match, &loser.match) && len(common(lacks, was.lacks(loser.Route))) == len(lacks) &&
-			(loser.Written || was.sharesNodes(loser.Route, &f.optional)) // both may move to other nodes
+			(earlier() == nil || was.sharesNodes(loser.Route, &f.optional) || was.sharesNodes(earlier(), &f.optional)) // both may move to other nodes
 	}
 	message := fmt.Sprintf("%s has the host %s, so it gets requests of %s without %s", winner.called(loser), host, loser.called(winner), strings.Join(lacks, ", "))
 	switch {

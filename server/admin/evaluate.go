@@ -85,7 +85,7 @@ func (s *Service) runStages(ctx context.Context, tx *transaction, g *state.Group
 	if err != nil {
 		return nil, err
 	}
-	if err := s.checkCatchAll(ctx, e); err != nil {
+	if err := s.checkCatchAll(ctx, g.ID(), e.compiled); err != nil {
 		return nil, err
 	}
 	if err := s.checkStable(ctx, e); err != nil {

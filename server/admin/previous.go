@@ -55,9 +55,9 @@ func (s *Service) commitBesidePrevious(ctx context.Context, tx *transaction) (*m
 	return nil, tx.timedOut(ctx)
 }
 
-// checkCatchAll refuses a write with which the catch-all outgrows the limit of 0.7, while a program of that release needs it.
-func (s *Service) checkCatchAll(ctx context.Context, e *evaluation) error {
-	size, group := e.compiled.CatchAllSize(), e.before.ID()
+// checkCatchAll refuses a write with which the catch-all of one side outgrows the limit of 0.7, while a program of that release needs it.
+func (s *Service) checkCatchAll(ctx context.Context, group string, side *compile.Compiled) error {
+	size := side.CatchAllSize()
 	if size <= compile.MaxResource || s.cfg.Compiler.Compiled(group).CatchAllSize() > compile.MaxResource {
 		return nil
 	}

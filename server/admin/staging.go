@@ -259,8 +259,11 @@ func (s *Service) checkStable(ctx context.Context, e *evaluation) error {
 	if err := s.checkRoom(e.before.Stable(), stable.Group); err != nil && !e.tx.enforces() { // a later abort checks no quota
 		return err
 	}
-	_, problems, err := s.trial(ctx, e, nil, e.before.Stable(), stable)
+	compiled, problems, err := s.trial(ctx, e, nil, e.before.Stable(), stable)
 	if err != nil {
+		return err
+	}
+	if err := s.checkCatchAll(ctx, after.ID(), compiled); err != nil {
 		return err
 	}
 	if len(problems) == 0 {

@@ -58,6 +58,14 @@ func (c *hostComparison) entry(p *placement) overlap.Entry {
 	return c.routes.entries([]*placement{p})[0]
 }
 
+// earlierRoute returns the route of a placement as it was before the change, or nil.
+func (c *hostComparison) earlierRoute(p *placement) *overlap.Route {
+	if c.earlierRoutes.get(p.route) == nil {
+		return nil
+	}
+	return c.earlierRoutes.entries([]*placement{p})[0].Route
+}
+
 // widerTiers lists the tiers that come after one for all its hosts.
 func widerTiers(l tier) []tier {
 	if l == "" {
@@ -133,7 +141,8 @@ func (c *hostComparison) compareAt(l tier, loser *placement, finder *overlap.Fin
 		}
 		// A route for * differs from one without hosts in nothing but its precedence, so the same path counts too.
 		if order := strings.Compare(string(appendPathOrder(nil, winner.pattern)), own); order > 0 || (order == 0 && l == "*") {
-			finder.CompareHosts(l, c.entry(winner), c.entry(loser), func() []overlap.Entry { return c.covering(l, winner) })
+			had := func() []overlap.Entry { return c.covering(l, winner) }
+			finder.CompareHosts(l, c.entry(winner), c.entry(loser), had, func() *overlap.Route { return c.earlierRoute(loser) })
 		}
 		// The guarded route itself may have this host too.
 		if (winner.route == loser.route && winner.pattern == loser.pattern) || (!winner.conditional && winner.covers(loser.pattern)) {

@@ -272,16 +272,18 @@ func TestHosts_ANewWayToGuardedNodesIsABypass(t *testing.T) {
 		before, after string
 		bypass        bool
 	}{
-		"a new route":             {guarded, guarded + open + nodes + "}", true},
-		"both are new":            {"", guarded + open + nodes + "}", true},
-		"one node in common":      {guarded, guarded + open + `upstream: {nodes: {"10.0.0.2:80": 1, "10.0.0.1:80": 1}}}`, true},
-		"a lost guard":            {guarded + open + nodes + key + "}", guarded + open + nodes + "}", true},
-		"new nodes":               {guarded + open + "upstream: {nodes: []}}", guarded + open + nodes + "}", true},
-		"other nodes":             {guarded, guarded + open + `upstream: {nodes: {"10.0.0.1:81": 1}}}`, false},
-		"a higher priority":       {guarded, guarded + open + nodes + ", priority: 1}", false},
-		"a condition on the path": {guarded, guarded + open + nodes + `, vars: [[uri, "~~", "^/api/"]]}`, false},
-		"a new guard":             {admin + "}, " + open + nodes + "}", guarded + open + nodes + "}", false},
-		"a harmless edit":         {guarded + open + nodes + "}", guarded + open + nodes + ", desc: x}", false},
+		"a new route":              {guarded, guarded + open + nodes + "}", true},
+		"both are new":             {"", guarded + open + nodes + "}", true},
+		"one node in common":       {guarded, guarded + open + `upstream: {nodes: {"10.0.0.2:80": 1, "10.0.0.1:80": 1}}}`, true},
+		"a lost guard":             {guarded + open + nodes + key + "}", guarded + open + nodes + "}", true},
+		"new nodes":                {guarded + open + "upstream: {nodes: []}}", guarded + open + nodes + "}", true},
+		"other nodes":              {guarded, guarded + open + `upstream: {nodes: {"10.0.0.1:81": 1}}}`, false},
+		"a higher priority":        {guarded, guarded + open + nodes + ", priority: 1}", false},
+		"a condition on the path":  {guarded, guarded + open + nodes + `, vars: [[uri, "~~", "^/api/"]]}`, false},
+		"a new guard":              {admin + "}, " + open + nodes + "}", guarded + open + nodes + "}", false},
+		"new nodes beside an edit": {guarded + open + "upstream: {nodes: []}}", admin + key + ", desc: x}, " + open + nodes + "}", true},
+		"both move":                {guarded + open + nodes + "}", strings.ReplaceAll(guarded+open+nodes+"}", ":80", ":81"), false},
+		"a harmless edit":          {guarded + open + nodes + "}", guarded + open + nodes + ", desc: x}", false},
 	} {
 		ties := tiesOf(t, "routes: ["+c.before+"]", "routes: ["+c.after+"]")
 		if slices.ContainsFunc(ties, overlap.IsBypass) != c.bypass {

@@ -71,7 +71,7 @@ func (t *Set) joinedCatchAll() *joined {
 	if !sealed {
 		return nil
 	}
-	parts := t.Under(wire.CatchAllPartPrefix)
+	parts := slices.Values(slices.Collect(t.Under(wire.CatchAllPartPrefix))) // the head must not keep the set in memory
 	j := &joined{head: head, pieces: func(yield func([]byte) bool) {
 		if yield(start) {
 			bodiesOf(parts)(yield)
