@@ -71,7 +71,7 @@ func parseTemplate(data []byte) ([]document, *syntaxError) {
 	}
 	documents, failure := parseText(hidden)
 	if failure != nil && isJSON(hidden) { // JSON with an expression outside quotes is YAML
-		documents, failure = parseDocuments(hidden)
+		documents, failure = parseDocuments(hidden, true)
 	}
 	for _, d := range documents {
 		d.root.walk(func(n *node) {

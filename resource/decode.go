@@ -100,10 +100,14 @@ func (d *decoder) full() bool {
 // finish returns the problems in the order of the text, with excerpts.
 func (d *decoder) finish() Problems {
 	d.problems.Sort()
+	line, odd := 0, false // one line may have all problems
 	for i := range d.problems {
 		p := &d.problems[i]
 		p.Excerpt = d.src.excerpt(point{line: int32(p.Line), col: int32(p.Column)})
-		if (p.Code == CodeUnknown || p.Code == CodeType) && p.Line > 0 && oddBlank(d.src.lines[p.Line-1]) > 0 {
+		if p.Line != line {
+			line, odd = p.Line, p.Line > 0 && oddBlank(d.src.lines[p.Line-1]) > 0
+		}
+		if odd && (p.Code == CodeUnknown || p.Code == CodeType) {
 			p.Hint = oddBlankHint
 		}
 	}

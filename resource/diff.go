@@ -1,6 +1,8 @@
 package resource
 
 import (
+	"bytes"
+
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -20,6 +22,9 @@ type FieldDiff struct {
 // field by field, lists element by element; the fields that the server sets are
 // passed over.
 func DiffFields(before, after *musterv1.Resource) []FieldDiff {
+	if body(before) != nil && bytes.Equal(Digest(before), Digest(after)) { // a fraction of the cost of the trees
+		return nil
+	}
 	d := &differ{}
 	d.compare("", sideOf(before), sideOf(after))
 	return d.diffs

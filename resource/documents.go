@@ -51,7 +51,7 @@ func (d Decoder) Documents(name string, data []byte) ([]*Value, Problems) {
 // parseText is parseDocuments for YAML or JSON.
 func parseText(data []byte) ([]document, *syntaxError) {
 	if !isJSON(data) {
-		return parseDocuments(data)
+		return parseDocuments(data, true)
 	}
 	root, failure := parseJSON(data)
 	if failure != nil {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"unicode"
 	"unicode/utf8"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -19,10 +20,10 @@ type stretch struct{ col, end int32 }
 // to be public and nowhere to be secret.
 func (s *source) index() {
 	s.lines = bytes.Split(s.data, []byte("\n"))
-	s.shown, s.opaque = map[int32][]stretch{}, map[int32]bool{}
+	s.shown, s.offsets = map[int32][]stretch{}, map[int32][]int32{}
 	for i, line := range s.lines {
-		if len(line) > maxLine && utf8.RuneCount(line) != len(line) {
-			s.opaque[int32(i+1)] = true
+		if len(line) > offsetStep {
+			s.offsets[int32(i+1)] = stepOffsets(line)
 		}
 	}
 	if s.root == nil {
@@ -57,27 +58,44 @@ func (s *source) index() {
 	}
 }
 
+// offsetStep is the number of characters between two of a line's offsets.
+const offsetStep = 32
+
+// stepOffsets returns the offset of every offsetStep-th character of a line.
+func stepOffsets(line []byte) []int32 {
+	offsets := make([]int32, 0, len(line)/offsetStep+1)
+	for at := 0; at < len(line); at += prefixLength(line[at:], offsetStep) {
+		offsets = append(offsets, int32(at))
+	}
+	return offsets
+}
+
+// prefixLength returns the bytes that the first characters of a text take.
+func prefixLength(text []byte, characters int) (length int) {
+	for ; characters > 0 && length < len(text); characters-- {
+		_, size := utf8.DecodeRune(text[length:])
+		length += size
+	}
+	return length
+}
+
+// after returns a line without its first characters, at a cost that does not depend on their number.
+func (s *source) after(number int32, characters int) []byte {
+	line := s.lines[number-1]
+	if offsets := s.offsets[number]; offsets != nil {
+		step := min(max(0, characters)/offsetStep, len(offsets)-1)
+		line, characters = line[offsets[step]:], characters-step*offsetStep
+	}
+	return line[prefixLength(line, characters):]
+}
+
 // show lets excerpts show the scalar that begins at a place, provided that it is
 // there and ends on its first line. What stands beside it may be a secret.
 func (s *source) show(at point, text string, kind nodeKind) {
 	if at.line < 1 || int(at.line) > len(s.lines) {
 		return
 	}
-	line := s.lines[at.line-1]
-	offset := int(at.col - 1)
-	if len(line) <= maxLine {
-		offset = 0
-		for range at.col - 1 {
-			_, size := utf8.DecodeRune(line[offset:])
-			offset += size
-		}
-	} else if s.opaque[at.line] {
-		return
-	}
-	if offset >= len(line) {
-		return
-	}
-	rest := line[offset:]
+	rest := s.after(at.line, int(at.col-1))
 	before := len(rest)
 	for len(rest) > 0 && (rest[0] == '&' || rest[0] == '!') { // an anchor or a tag
 		blank := bytes.IndexByte(rest, ' ')
@@ -94,8 +112,10 @@ func (s *source) show(at point, text string, kind nodeKind) {
 	s.shown[at.line] = append(s.shown[at.line], stretch{at.col, end})
 }
 
-// literalValue matches numbers, booleans and nulls as texts write them.
-var literalValue = regexp.MustCompile(`^[-+.~0-9A-Za-z_]+`)
+// inLiteral tells the characters of numbers, booleans and nulls as texts write them.
+func inLiteral(r rune) bool {
+	return r < utf8.RuneSelf && (unicode.IsLetter(r) || unicode.IsDigit(r) || strings.ContainsRune("-+.~_", r))
+}
 
 // scalarLength returns the length of the scalar with which a line goes on, 0 when
 // that is another or does not end there.
@@ -112,7 +132,7 @@ func scalarLength(line []byte, text string, kind nodeKind) int {
 			}
 		}
 	case kind != stringNode:
-		return len(literalValue.Find(line))
+		return len(line) - len(bytes.TrimLeftFunc(line, inLiteral))
 	case bytes.HasPrefix(line, []byte(text)):
 		return len(text)
 	}
@@ -125,8 +145,9 @@ const excerptLines = 2
 const (
 	// maxExcerptWidth bounds a shown line, in characters.
 	maxExcerptWidth = 120
-	// maxLine bounds the lines that are looked at whole, in bytes.
-	maxLine = 4 << 10
+	// windowWidth bounds the characters of a line that an excerpt looks at, so that a problem costs the same on a line of any length.
+	// It leaves room for what masks shorten.
+	windowWidth = 2 * maxExcerptWidth
 )
 
 // excerpt shows the line, those before it and a caret below the column. What may
@@ -153,31 +174,27 @@ func (s *source) excerpt(at point) string {
 	return b.String()
 }
 
-// window returns the line, or of a long one what surrounds the column, and how
-// many characters stand before it.
-func (s *source) window(number, col int32) (line string, from int32) {
-	whole := s.lines[number-1]
-	switch {
-	case s.opaque[number]:
-		return "", 0
-	case len(whole) <= maxLine:
-		return string(whole), 0
-	}
-	low := min(max(0, int(col)-maxLine/2), len(whole))
-	return string(whole[low:min(low+maxLine, len(whole))]), int32(low)
+// window returns the line, or of a long one what surrounds the column. It also returns how many
+// characters stand before the window, and whether any follow it.
+func (s *source) window(number, col int32) (line string, from int32, cut bool) {
+	length := len(s.offsets[number]) * offsetStep // rounded up
+	low := max(0, min(int(col)-windowWidth/2, length-windowWidth))
+	rest := s.after(number, low)
+	end := prefixLength(rest, windowWidth)
+	return string(rest[:end]), int32(low), end < len(rest)
 }
 
 // mask returns the line as it may be shown and how many characters of it stand
 // before the column col. Spans that may be shown are copied; of what lies
 // between them blanks and punctuation stay and the rest becomes `***`.
 func (s *source) mask(number, col int32) (string, int) {
-	line, from := s.window(number, col)
+	line, from, cut := s.window(number, col)
 	text := []rune(strings.TrimRight(strings.ReplaceAll(line, "\t", " "), "\r\n"))
 	col -= from
 	allowed := make([]bool, len(text))
 	spans := s.shown[number]
-	if s.root == nil && from == 0 {
-		spans = schemaWords(line)
+	if s.root == nil {
+		spans = schemaWords(string(s.lines[number-1]))
 	}
 	first, _ := slices.BinarySearchFunc(spans, from+1, func(s stretch, col int32) int { return int(s.end - col) })
 	for _, part := range spans[first:] {
@@ -188,7 +205,7 @@ func (s *source) mask(number, col int32) (string, int) {
 			allowed[i] = true
 		}
 	}
-	var out []rune
+	out := make([]rune, 0, len(text))
 	caret := -1
 	for i := 0; i < len(text); {
 		if caret < 0 && i >= int(col)-1 {
@@ -203,13 +220,13 @@ func (s *source) mask(number, col int32) (string, int) {
 		for end < len(text) && !allowed[end] {
 			end++
 		}
-		// The gap text[i:end]: keep the punctuation at both of its ends.
+		// The gap text[i:end]: keep the punctuation at both of its ends. An end of the window may be inside of a secret.
 		head := i
-		for head < end && isPunctuation(text[head]) {
+		for (i > 0 || from == 0) && head < end && isPunctuation(text[head]) {
 			head++
 		}
 		tail := end
-		for tail > head && isPunctuation(text[tail-1]) {
+		for (end < len(text) || !cut) && tail > head && isPunctuation(text[tail-1]) {
 			tail--
 		}
 		if end > tail && text[tail] == '}' && slices.Contains(text[head:tail], '{') { // it ends a placeholder, such as ${KEY}

@@ -83,7 +83,11 @@ func (d Decoder) File(name string, data []byte) (*File, Problems) {
 }
 
 func (d Decoder) parseFile(name string, data []byte) (*source, Problems) {
-	src, failure := parseSource(name, data, maxFileSize)
+	limit := maxFileSize
+	if d.Small {
+		limit = maxObjectSize
+	}
+	src, failure := parseSource(name, data, limit)
 	if failure != nil {
 		return src, src.failed(failure)
 	}

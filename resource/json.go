@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"unicode/utf8"
 )
@@ -50,11 +51,14 @@ func parseStrictJSON(data []byte) (*node, *syntaxError) {
 // strictJSON returns the text with blanks in place of its comments and of commas
 // before a closing bracket, so that places stay as they are, and whether it has any.
 func strictJSON(data []byte) (strict []byte, changed bool) {
+	const dropped = 0xff // no byte of UTF-8; one blank stands for a whole character
 	strict = bytes.Clone(data)
 	blank := func(from, to int) {
 		changed = true
 		for i := from; i < to; i++ {
-			if strict[i] != '\n' {
+			if !utf8.RuneStart(strict[i]) {
+				strict[i] = dropped
+			} else if strict[i] != '\n' {
 				strict[i] = ' '
 			}
 		}
@@ -92,7 +96,7 @@ func strictJSON(data []byte) (strict []byte, changed bool) {
 			comma, value = -1, true
 		}
 	}
-	return strict, changed
+	return slices.DeleteFunc(strict, func(b byte) bool { return b == dropped }), changed
 }
 
 // jsonParser reads tokens and keeps count of where they stand.
@@ -223,8 +227,4 @@ func tooDeep(at point) *syntaxError {
 
 func tooManyNodes(at point) *syntaxError {
 	return &syntaxError{at: at, code: CodeTooLarge, message: fmt.Sprintf("the input contains more than %d values", maxNodes), hint: "split it"}
-}
-
-func tooManyRepeated(at point) *syntaxError {
-	return &syntaxError{at: at, code: CodeTooLarge, message: fmt.Sprintf("YAML aliases expand to more than %d values", maxRepeated), hint: "write the values out, or split the file"}
 }

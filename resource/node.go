@@ -8,10 +8,8 @@ const (
 	maxFileSize   = 64 << 20
 	// maxDepth bounds how deep lists and objects nest.
 	maxDepth = 100
-	// maxNodes bounds the values of one text, maxRepeated those that YAML's aliases
-	// and merges repeat, which cost no text.
-	maxNodes    = 4 << 20
-	maxRepeated = 1 << 18
+	// maxNodes bounds the values of one text. See also repeatLimit.
+	maxNodes = 4 << 20
 )
 
 // nodeKind is the type of a value, as in JSON.

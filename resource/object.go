@@ -27,6 +27,8 @@ type Decoder struct {
 	// All has every problem of a text listed, not only the first 1,000, and File sets
 	// their Object.
 	All bool
+	// Small gives File the limits of one object, on its size and on what its aliases repeat. It is for a server.
+	Small bool
 	// Owner, if set, makes File give every object the label `muster/owner` with this value, and derive the id of a
 	// global rule as OWNER.PLUGIN, so that it does not replace another owner's rule for the plugin.
 	Owner string

@@ -2,8 +2,10 @@ package resource
 
 import (
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
@@ -34,6 +36,8 @@ type place struct {
 	// became of the value says nothing.
 	faulty bool
 	parts  []part
+	// index has the parts by name, if there are many and a problem was looked up among them.
+	index atomic.Pointer[map[string]*place]
 	// code has the lines of Lua source, if they are known.
 	code *listing
 }
@@ -81,18 +85,33 @@ func (p *place) silent(seg string) bool {
 	return true
 }
 
+// fewParts is the number of parts up to which a place needs no index.
+const fewParts = 16
+
+// lookup returns the first part of that name, or nil. The decoder must have finished.
+func (p *place) lookup(seg string) *place {
+	if len(p.parts) <= fewParts {
+		if i := slices.IndexFunc(p.parts, func(part part) bool { return part.seg == seg }); i >= 0 {
+			return p.parts[i].place
+		}
+		return nil
+	}
+	if p.index.Load() == nil {
+		index := make(map[string]*place, len(p.parts))
+		for _, part := range slices.Backward(p.parts) {
+			index[part.seg] = part.place
+		}
+		p.index.Store(&index)
+	}
+	return (*p.index.Load())[seg]
+}
+
 // find returns the place of the path, or that of its nearest parent; exact tells which.
 func (p *place) find(path string) (found *place, exact bool) {
 	path = shownPath(path)
 	for path != "" {
 		seg, rest := cutPath(path)
-		var next *place
-		for i := range p.parts {
-			if p.parts[i].seg == seg {
-				next = p.parts[i].place
-				break
-			}
-		}
+		next := p.lookup(seg)
 		if next == nil {
 			return p, false
 		}

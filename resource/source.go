@@ -18,9 +18,8 @@ type source struct {
 	// stretches that an excerpt may show.
 	lines [][]byte
 	shown map[int32][]stretch
-	// opaque are long lines in which characters are not bytes: finding a place in
-	// them takes too long to be worth an excerpt.
-	opaque map[int32]bool
+	// offsets has the stepOffsets of the lines that are longer than one step.
+	offsets map[int32][]int32
 }
 
 // parseSource reads a text of at most limit bytes, as JSON when it is JSON and
@@ -38,7 +37,7 @@ func parseSource(name string, data []byte, limit int) (*source, *syntaxError) {
 	if isJSON(s.data) {
 		s.root, failure = parseJSON(s.data)
 	} else {
-		s.root, failure = parseYAML(s.data)
+		s.root, failure = parseYAML(s.data, limit > maxObjectSize)
 	}
 	return s, failure
 }

@@ -8,14 +8,15 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 )
 
 // parseYAML reads a YAML text of one document into nodes. An empty text is a null. Of
 // a foreign format the first document is enough.
-func parseYAML(data []byte) (*node, *syntaxError) {
-	documents, failure := parseDocuments(data)
+func parseYAML(data []byte, large bool) (*node, *syntaxError) {
+	documents, failure := parseDocuments(data, large)
 	switch {
 	case len(documents) > 0 && foreignFormat(documents[0].root) != "":
 		return documents[0].root, nil
@@ -38,8 +39,8 @@ type document struct {
 
 // parseDocuments reads the documents of a YAML text that are not empty, up to the first
 // that cannot be read. Anchors, aliases and merge keys are resolved, and of tags only
-// those that say what a plain value is anyway are accepted.
-func parseDocuments(data []byte) (documents []document, failure *syntaxError) {
+// those that say what a plain value is anyway are accepted. large is as in repeatLimitOf.
+func parseDocuments(data []byte, large bool) (documents []document, failure *syntaxError) {
 	// The parser is not ours and reads what anyone sends: whatever makes it
 	// panic is a text that it cannot read.
 	defer func() {
@@ -47,16 +48,18 @@ func parseDocuments(data []byte) (documents []document, failure *syntaxError) {
 			documents, failure = nil, &syntaxError{at: point{line: 1, col: 1}, code: CodeSyntax, message: "the YAML cannot be parsed"}
 		}
 	}()
-	if mayHoldTooMany(data) {
-		return nil, tooManyNodes(point{line: 1, col: 1})
-	}
 	if at := bytes.IndexAny(data, foreignBreaks); at >= 0 {
 		return nil, &syntaxError{at: placeOf(data, at), code: CodeSyntax, message: "found a Unicode line separator, which YAML parsers treat inconsistently",
 			hint: `remove it, or write it as an escape in double quotes: "\u2028"`}
 	}
+	values, offset := countValues(data, maxNodes)
+	if values > maxNodes {
+		return nil, tooManyNodes(placeOf(data, offset))
+	}
+	allowed := repeatLimitOf(utf8.RuneCount(data), values, large)
 	data, slashes := readable(data)
 	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	c := &yamlConverter{anchors: map[*yaml.Node]*node{}, slashes: slashes}
+	c := &yamlConverter{anchors: map[*yaml.Node]*node{}, slashes: slashes, allowed: allowed}
 	for {
 		var read yaml.Node
 		err := decoder.Decode(&read)
@@ -89,13 +92,16 @@ const slashMark = "\U000f8a2f\U000f8a2f"
 // directives that say nothing to us, such as the version of YAML, and puts slashMark
 // for escaped slashes.
 func readable(data []byte) (changed []byte, slashes bool) {
+	cloned := false
 	for at := 0; at < len(data); {
 		line := data[at:]
 		if end := bytes.IndexByte(line, '\n'); end >= 0 {
 			line = line[:end+1]
 		}
 		if line[0] == '%' && !bytes.HasPrefix(line, []byte("%TAG")) {
-			data = bytes.Clone(data)
+			if !cloned {
+				data, cloned = bytes.Clone(data), true
+			}
 			data[at] = '#'
 		} else if line[0] != '%' && line[0] != '#' && len(bytes.TrimSpace(line)) > 0 {
 			break
@@ -122,16 +128,6 @@ func (c *yamlConverter) text(n *yaml.Node) string {
 	return strings.ReplaceAll(n.Value, slashMark, `\/`)
 }
 
-// mayHoldTooMany says whether a text has so many separators that its values could
-// be far more than maxNodes, before the parser makes all of them.
-func mayHoldTooMany(data []byte) bool {
-	count := 0
-	for _, separator := range []string{",", "\n", ": ", "- ", "[", "{"} {
-		count += bytes.Count(data, []byte(separator))
-	}
-	return count > 2*maxNodes
-}
-
 // isAbsent reports whether nothing is written where a value could be.
 func isAbsent(n *yaml.Node) bool {
 	return n.Kind == yaml.ScalarNode && n.Value == "" && n.Style == 0
@@ -151,6 +147,7 @@ type yamlConverter struct {
 	nodes, repeated int
 	// repeatedBytes counts the text that aliases repeat.
 	repeatedBytes int
+	allowed       repeatLimit
 	failure       *syntaxError
 	// spare are nodes made in advance: one allocation for many.
 	spare []node
@@ -264,8 +261,7 @@ func (c *yamlConverter) merge(m, from *node) {
 			c.failure = &syntaxError{at: object.at, code: CodeSyntax, message: "`<<` merges objects only", hint: "refer to an anchor whose value is an object"}
 			return
 		}
-		if c.repeated += len(object.fields); c.repeated > maxRepeated {
-			c.failure = tooManyRepeated(m.at)
+		if !c.repeat(m.at, len(object.fields), 0) {
 			return
 		}
 		for _, f := range object.fields {
@@ -282,6 +278,7 @@ func (c *yamlConverter) key(n *yaml.Node) string {
 	written := n
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
+		c.repeat(yamlPoint(written), 0, len(n.Value))
 	}
 	switch {
 	case n.Kind == yaml.MappingNode && n.Style&yaml.FlowStyle != 0:
@@ -304,24 +301,28 @@ func (c *yamlConverter) alias(n *yaml.Node, depth int) *node {
 	if !complete {
 		return c.fail(n, CodeSyntax, "the alias is inside the value that it refers to", "")
 	}
-	if !c.count(target, depth) {
+	if !c.count(yamlPoint(n), target, depth) {
 		return &node{kind: nullNode}
 	}
 	return target
 }
 
-// count adds a repeated tree to the number of values and checks its depth.
-func (c *yamlConverter) count(n *node, depth int) bool {
-	if c.repeated++; c.repeated > maxRepeated {
-		c.failure = tooManyRepeated(n.at)
-		return false
+// repeat counts values and bytes of text that are repeated at a place, and reports whether that is allowed.
+func (c *yamlConverter) repeat(at point, values, text int) bool {
+	c.repeated, c.repeatedBytes = c.repeated+values, c.repeatedBytes+text
+	if c.failure == nil {
+		c.failure = c.allowed.check(at, c.repeated, c.repeatedBytes)
 	}
-	c.repeatedBytes += len(n.text)
+	return c.failure == nil
+}
+
+// count adds the tree that an alias repeats to the number of values and checks its depth.
+func (c *yamlConverter) count(alias point, n *node, depth int) bool {
+	text := len(n.text)
 	for _, f := range n.fields {
-		c.repeatedBytes += len(f.key)
+		text += len(f.key)
 	}
-	if c.repeatedBytes > maxFileSize {
-		c.failure = &syntaxError{at: n.at, code: CodeTooLarge, message: "YAML aliases expand to more than 64 MiB", hint: "split the file"}
+	if !c.repeat(alias, 1, text) {
 		return false
 	}
 	if depth > maxDepth {
@@ -329,12 +330,12 @@ func (c *yamlConverter) count(n *node, depth int) bool {
 		return false
 	}
 	for _, item := range n.items {
-		if !c.count(item, depth+1) {
+		if !c.count(alias, item, depth+1) {
 			return false
 		}
 	}
 	for _, f := range n.fields {
-		if !c.count(f.value, depth+1) {
+		if !c.count(alias, f.value, depth+1) {
 			return false
 		}
 	}

@@ -162,9 +162,11 @@ func aliasPlace(data []byte, name string) point {
 
 const oddBlankHint = "replace the no-break space with an ordinary space"
 
-// oddBlanks matches, where YAML needs a blank, the other spaces that texts copied
-// from web pages and word processors hold.
-var oddBlanks = regexp.MustCompile(`^\s*(?:-\s*)*([\x{a0}\x{2000}-\x{200b}\x{202f}\x{205f}\x{3000}\x{feff}])|^[\s-]*["']?[\w.-]+["']?:([\x{a0}\x{2000}-\x{200b}\x{202f}\x{205f}\x{3000}\x{feff}])|^[\s-]*["']?[\w.-]+["']?([\x{a0}\x{2000}-\x{200b}\x{202f}\x{205f}\x{3000}\x{feff}]):`)
+// oddSpace captures one of the other spaces that texts copied from web pages and word processors hold.
+const oddSpace = `([\x{a0}\x{2000}-\x{200b}\x{202f}\x{205f}\x{3000}\x{feff}])`
+
+// oddBlanks matches an oddSpace where YAML needs a blank. With a ^ in each alternative, a search would read the whole line.
+var oddBlanks = regexp.MustCompile(`^[\s-]*(?:` + oddSpace + `|["']?[\w.-]+["']?(?::` + oddSpace + `|` + oddSpace + `:))`)
 
 // oddBlank returns the column of such a space in a line, 0 when there is none.
 func oddBlank(line []byte) int {

@@ -98,7 +98,7 @@ func (s *Service) CheckText(ctx context.Context, req *musterv1.CheckTextRequest)
 		return nil, toStatus(err)
 	}
 	resp := &musterv1.CheckTextResponse{}
-	file, problems := resource.DecodeFile("text", []byte(req.GetText()))
+	file, problems := resource.Decoder{Small: true}.File("text", []byte(req.GetText()))
 	if file != nil {
 		size := 0
 		for _, r := range file.Resources {

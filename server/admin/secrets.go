@@ -91,7 +91,7 @@ func (s *Service) checkSecrets(after *state.Group, changes []state.Change, toler
 // withoutSecrets returns problems so that they quote no secret to which their objects refer.
 func withoutSecrets(v state.View, problems resource.Problems) resource.Problems {
 	problems = slices.Clone(problems)
-	fields := map[resource.Key]secretref.Fields{}
+	fields, secrets := map[resource.Key]secretref.Fields{}, map[resource.Key][]string{}
 	for i, p := range problems {
 		e, found := v.Get(p.Object)
 		if !found || e.Served() == e.Resource || overlap.IsTie(p) {
@@ -99,15 +99,14 @@ func withoutSecrets(v state.View, problems resource.Problems) resource.Problems 
 		}
 		if fields[p.Object] == nil {
 			fields[p.Object] = secretref.In(e.Resource)
-		}
-		var secrets []string
-		for _, ref := range resource.SecretRefs(e.Resource) {
-			secret, _ := v.Secret(ref)
-			secrets = append(secrets, secret)
+			for _, ref := range resource.SecretRefs(e.Resource) {
+				secret, _ := v.Secret(ref)
+				secrets[p.Object] = append(secrets[p.Object], secret)
+			}
 		}
 		var resolved bool
 		p.Message, resolved = strings.CutPrefix(p.Message, whenResolved)
-		if problems[i] = fields[p.Object].Hide(p, secrets); resolved {
+		if problems[i] = fields[p.Object].Hide(p, secrets[p.Object]); resolved {
 			problems[i].Message = whenResolved + problems[i].Message
 		}
 	}
