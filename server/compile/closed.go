@@ -33,12 +33,18 @@ func (c *routeCompiler) closed(compiled *conditions) []*placement {
 	return placements
 }
 
+// closedHost returns the host at which a closed route stands for one of its own.
+func closedHost(host string) string {
+	if covering := coveringHost(host); covering != "*" || host == "*" {
+		return covering
+	}
+	return "" // * would take the requests of all routes without hosts
+}
+
 func (c *routeCompiler) closedWhere(conditions *conditions) []*placement {
 	hosts := slices.Clone(c.hosts())
 	for i, host := range hosts {
-		if hosts[i] = coveringHost(host); hosts[i] == "*" && host != "*" {
-			hosts[i] = "" // * would take the requests of all routes without hosts
-		}
+		hosts[i] = closedHost(host)
 	}
 	var placements []*placement
 	for _, uri := range c.route.GetUris() {

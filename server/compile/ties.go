@@ -131,16 +131,21 @@ func (t *txn) leadsToChangedUpstream(r *musterv1.Route) bool {
 
 // changedFor returns the route if it has changed, else a changed object from which it inherits, else the zero key.
 func (t *txn) changedFor(r *musterv1.Route) resource.Key {
-	for _, key := range []resource.Key{
-		{Kind: musterv1.Kind_KIND_ROUTE, ID: r.GetId()},
-		{Kind: musterv1.Kind_KIND_SERVICE, ID: r.GetServiceId()},
-		{Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: r.GetPluginConfigId()},
-	} {
+	for _, key := range keysBehind(r) {
 		if _, changed := t.changed[key]; changed {
 			return key
 		}
 	}
 	return resource.Key{}
+}
+
+// keysBehind returns the keys of a route and of the objects from which it may inherit.
+func keysBehind(r *musterv1.Route) []resource.Key {
+	return []resource.Key{
+		{Kind: musterv1.Kind_KIND_ROUTE, ID: r.GetId()},
+		{Kind: musterv1.Kind_KIND_SERVICE, ID: r.GetServiceId()},
+		{Kind: musterv1.Kind_KIND_PLUGIN_CONFIG, ID: r.GetPluginConfigId()},
+	}
 }
 
 // neighbours returns the placements whose tier and order are those of p up to the priority.

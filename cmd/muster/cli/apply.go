@@ -108,15 +108,12 @@ func (c *client) printValid(ctx context.Context, done *apply.Result, uncertified
 	if done.Skipped > 0 {
 		c.partial = fmt.Sprintf("%s skipped, %d closed", cmdline.Plural(done.Skipped, "resource"), len(done.Closed))
 	}
-	answer, err := responseJSON(done.Response, struct {
+	answer := responseJSON{done.Response, struct {
 		Skipped []problemJSON `json:"skipped"`
 		Closed  []string      `json:"closed"`
 		uncertifiedNames
-	}{problemsJSON(done.Problems), each(done.Closed, resource.Key.String), uncertified})
-	if err != nil {
-		return err
-	}
-	err = c.App.Print(answer, func(t *cmdline.Table) {
+	}{problemsJSON(done.Problems), each(done.Closed, resource.Key.String), uncertified}}
+	err := c.App.Print(answer, func(t *cmdline.Table) {
 		changesTable(c.Group, done.Response, done.Names, w.dryRun)(t)
 		if done.Skipped > 0 {
 			t.Text("%s skipped", cmdline.Plural(done.Skipped, "resource"))

@@ -21,6 +21,7 @@ func convertCommand(a *cmdline.App) *cobra.Command {
 	var files fileFlags
 	var from, output, reportFile string
 	var strict, overwrite, oldKong bool
+	var limit sizeFlag
 	cmd := &cobra.Command{
 		Use:   "convert FILE|DIR|- ...",
 		Short: "Convert Kong, Kubernetes or OpenAPI files to muster's format",
@@ -31,7 +32,9 @@ detected. Pass all files at once if they refer to each other's objects.
 Anything that cannot be converted is listed on standard error, with its location and the
 reason. A route that cannot be converted, or that would lose access control, stays and
 responds with 503 until you fix it. The last line counts the objects that are exact, changed
-and closed. With --strict, any note makes the exit code 2; the output is still written.`,
+and closed. With --strict, any note makes the exit code 2; the output is still written.
+The same holds without --strict if the check of the output stops at the limit on the compiled
+size; see --compiled-bytes.`,
 		Example: `  muster convert kong.yaml > muster.yaml
   muster convert manifests/ --output-file muster.yaml --report report.json --strict
   muster convert kong.yaml | muster diff -f -`,
@@ -44,6 +47,7 @@ and closed. With --strict, any note makes the exit code 2; the output is still w
 	cmd.Flags().BoolVar(&strict, "strict", false, "exit with 2 unless everything is converted exactly")
 	cmd.Flags().BoolVar(&overwrite, "overwrite", false, "replace an existing output file or report")
 	cmd.Flags().BoolVar(&oldKong, "old-kong-defaults", false, "read omitted fields as Kong before 3.14: plain HTTP, credentials passed on, no certificate checks, limits that fail open")
+	compiledBytesFlag(cmd, &limit)
 	_ = cmd.MarkFlagFilename("report", "json")
 	_ = cmd.MarkFlagFilename("output-file", "yaml", "yml")
 	_ = cmd.RegisterFlagCompletionFunc("from", cobra.FixedCompletions(convert.Formats(), cobra.ShellCompDirectiveNoFileComp))
@@ -70,7 +74,7 @@ and closed. With --strict, any note makes the exit code 2; the output is still w
 			cmdline.PrintProblems(a.Env.Stderr, apply.InOrder(converted.Problems), display.Resources(converted.Resources))
 			return cmdline.Usagef("a file cannot be read; nothing was written")
 		}
-		data, err := lintConverted(a.Env, converted)
+		data, err := lintConverted(a.Env, converted, limit)
 		if err != nil {
 			return err
 		}
@@ -86,6 +90,9 @@ and closed. With --strict, any note makes the exit code 2; the output is still w
 			return err
 		}
 		a.Say("%s", report.Summary)
+		if slices.ContainsFunc(converted.Problems, apply.IsUnchecked) {
+			return uncheckedFailure()
+		}
 		if strict && !report.Summary.exact() {
 			return &cmdline.Failure{Err: errors.New("--strict: the conversion is not exact"), Code: cmdline.ExitInvalid}
 		}
@@ -143,20 +150,26 @@ func readTexts(env cmdline.Env, args []string) ([]convert.File, error) {
 }
 
 // lintConverted returns the objects as a file that lint accepts. Routes that it would refuse are
-// closed, other objects left out.
-func lintConverted(env cmdline.Env, converted *convert.Result) ([]byte, error) {
+// closed, other objects left out. If the check stops early, it adds [apply.Unchecked] to the problems.
+func lintConverted(env cmdline.Env, converted *convert.Result, limit sizeFlag) ([]byte, error) {
+	reader := newReader(env)
+	reader.Compile = compilerFor(nil, limit)
 	for {
 		data, err := resource.EncodeFile(converted.Resources)
 		if err != nil {
 			return nil, err
 		}
-		problems, err := newReader(env).Lint("converted", data)
+		problems, err := reader.Lint("converted", data)
 		if err != nil {
 			return nil, err
 		}
 		// Closing routes cannot make the whole small enough for one group.
 		var tooLarge resource.Problems
 		problems = slices.DeleteFunc(problems, func(p resource.Problem) bool {
+			if apply.IsUnchecked(p) {
+				tooLarge = slices.Insert(tooLarge, 0, p)
+				return true
+			}
 			if strings.HasPrefix(p.Message, "it makes the xDS resource ") {
 				tooLarge = append(tooLarge, resource.Problem{Code: resource.CodeTooLarge, Message: "the output is too large for one group: " + p.Message, Hint: "give routes hosts, or split the file"})
 				return true

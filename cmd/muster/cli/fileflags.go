@@ -57,7 +57,7 @@ func (f *fileFlags) repeat(part *scopeFlags) string {
 func newReader(env cmdline.Env) apply.Reader {
 	plugins := plugin.Set()
 	return apply.Reader{
-		Files: env.Files(), Compile: compilerFor(nil),
+		Files: env.Files(), Compile: compilerFor(nil, 0),
 		Decoder: resource.Decoder{Plugins: plugins}, Validator: resource.Validator{Plugins: plugins, Now: env.Now()},
 		GroupPlugins: func(lookup func(resource.Key) *musterv1.Resource) resource.PluginSet { return plugins.InGroup(lookup) },
 	}

@@ -5,14 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
+	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/loader"
-	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/internal/overlap"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -24,6 +25,7 @@ import (
 func lintCommand(a *cmdline.App) *cobra.Command {
 	var files fileFlags
 	var complete bool
+	var limit sizeFlag
 	cmd := &cobra.Command{
 		Use:   "lint FILE|DIR|- ...",
 		Short: "Check files without a server",
@@ -39,18 +41,23 @@ error, of each API that muster lacks, and of code that works otherwise than in A
 knows only the custom plugins in the files.
 
 It warns when two routes with the same path and priority can match one request. That is a
-problem if the route that gets it lacks a guard of the other.`,
+problem if the route that gets it lacks a guard of the other.
+
+Like a server, it stops at the limit on the compiled size. It then warns that the files were
+not checked to their end, and exits with 2. For a group with a higher quota, pass
+--compiled-bytes.`,
 		Example: `  muster lint shop.yaml
   muster lint config/ -o json`,
 		Args: cobra.ArbitraryArgs,
 	}
 	files.add(cmd)
 	cmd.Flags().BoolVar(&complete, "complete", false, "the files are the whole group: fail for all that an empty group refuses")
+	compiledBytesFlag(cmd, &limit)
 	a.OutputFlag(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		args = append(files.names, args...)
 		reader := files.reader(a)
-		reader.Compile = compilerFor(noObject)
+		reader.Compile = compilerFor(noObject, limit)
 		src, err := reader.Read(args)
 		var problems, warnings resource.Problems
 		if inv, invalid := errors.AsType[*apply.InvalidError](err); invalid {
@@ -78,6 +85,9 @@ problem if the route that gets it lacks a guard of the other.`,
 		if err == nil && len(problems) > 0 {
 			return &cmdline.Failure{Err: errors.New(cmdline.Plural(len(problems), "problem")), Code: cmdline.ExitInvalid}
 		}
+		if err == nil && slices.ContainsFunc(warnings, apply.IsUnchecked) {
+			return uncheckedFailure()
+		}
 		return err
 	}
 	return cmd
@@ -99,14 +109,14 @@ func lintSource(src *apply.Source, complete bool) (failures, warnings resource.P
 func noObject(resource.Key) *musterv1.Resource { return nil }
 
 // compilerFor returns compileAlone as a compiler. before is as in [loader.Group]: without it, a server decides which code is new.
-func compilerFor(before loader.Lookup) apply.Compiler {
+func compilerFor(before loader.Lookup, limit sizeFlag) apply.Compiler {
 	return func(objects []*musterv1.Resource) (resource.Problems, resource.Problems, error) {
-		return compileAlone(objects, before)
+		return compileAlone(objects, before, compile.Limit{Bytes: uint64(limit)})
 	}
 }
 
 // compileAlone commits objects to an empty group and compiles it, like a server.
-func compileAlone(objects []*musterv1.Resource, before loader.Lookup) (problems, warnings resource.Problems, err error) {
+func compileAlone(objects []*musterv1.Resource, before loader.Lookup, limit compile.Limit) (problems, warnings resource.Problems, err error) {
 	unloaded, codeWarnings := loadAlone(objects, before).Warnings()
 	if len(unloaded) > 0 { // the compiler would repeat them
 		return unloaded, codeWarnings, nil
@@ -116,17 +126,46 @@ func compileAlone(objects []*musterv1.Resource, before loader.Lookup) (problems,
 		return nil, nil, err
 	}
 	var keys []resource.Key
-	for _, r := range objects {
-		keys = append(keys, resource.KeyOf(r))
+	var changes []state.Change
+	for e := range view.Entries() {
+		keys, changes = append(keys, e.Key), append(changes, state.Change{Key: e.Key, After: e})
 	}
-	compiled, _, refused := compile.Full(view)
-	if compiled.Size() > compiled.DefaultLimit() {
-		warnings = resource.Problems{{
-			Code: resource.CodeTooLarge, Warning: true, Hint: "see " + manual.URL("docs/reference/limits.md#compiled-size"),
-			Message: fmt.Sprintf("the files compile to %d bytes, so apply fails unless the group's limit is above the default of %d", compiled.Size(), compiled.DefaultLimit()),
-		}}
+	ctx := context.Background()
+	compiled, _, refused, err := compile.Empty().NextWithin(ctx, view, changes, limit)
+	if tooLarge, ok := errors.AsType[*compile.SizeError](err); ok {
+		return problems, append(codeWarnings, apply.Unchecked(tooLarge)), nil
+	} else if err != nil {
+		return nil, nil, err
 	}
-	return slices.Concat(problems, refused), slices.Concat(warnings, codeWarnings, compiled.Warnings(), compiled.ProxylessWarnings(context.Background(), view, keys, false)), nil
+	return slices.Concat(problems, refused), slices.Concat(codeWarnings, compiled.Warnings(), compiled.ProxylessWarnings(ctx, view, keys, false)), nil
+}
+
+// sizeFlag is a number of bytes, such as 10MiB.
+type sizeFlag uint64
+
+func (f *sizeFlag) Type() string   { return "size" }
+func (f *sizeFlag) String() string { return strconv.FormatUint(uint64(*f), 10) }
+
+func (f *sizeFlag) Set(text string) error {
+	n, err := humanize.ParseBytes(text)
+	if err != nil {
+		return errors.New("not a size such as 10MiB")
+	}
+	*f = sizeFlag(n)
+	return nil
+}
+
+// compiledBytesFlag adds the flag of the commands that compile files without a server.
+func compiledBytesFlag(cmd *cobra.Command, limit *sizeFlag) {
+	cmd.Flags().Var(limit, "compiled-bytes", "check up to this compiled size, such as 1GiB, for a group with that quota (default: the limit without a quota)")
+}
+
+// uncheckedFailure ends a command that has printed the warning [apply.Unchecked]. Its files may be invalid, so it must not succeed.
+func uncheckedFailure() error {
+	return &cmdline.Failure{
+		Err: errors.New("the check stopped at the limit on the compiled size"), Code: cmdline.ExitInvalid,
+		Try: "--compiled-bytes SIZE, if `muster group quota` shows a higher limit for the group",
+	}
 }
 
 // loadAlone loads the code of objects that are a whole group, and gives its custom plugins their modules.
@@ -139,23 +178,6 @@ func loadAlone(objects []*musterv1.Resource, before loader.Lookup) resource.Prob
 	}
 	group := loader.Group{Lookup: func(key resource.Key) *musterv1.Resource { return plugins[key] }, Before: before}
 	return loader.New(group, (&loader.Worker{}).Run).Load(objects)
-}
-
-// tiesOf warns of the ties that some objects have in a group, whether or not they are new. It modifies the group's objects.
-func tiesOf(written, group []*musterv1.Resource) (resource.Problems, error) {
-	view, _, err := viewOf(group)
-	if err != nil {
-		return nil, err
-	}
-	var changes []state.Change
-	for _, r := range written {
-		if e, found := view.Get(resource.KeyOf(r)); found {
-			changes = append(changes, state.Change{Key: e.Key, After: e})
-		}
-	}
-	compiled, _, _ := compile.Full(view)
-	compiled, _, _ = compiled.Next(view, changes)
-	return overlap.Ties(compiled.Warnings()), nil
 }
 
 // viewOf commits objects to an empty group. The group stays empty if there are problems.

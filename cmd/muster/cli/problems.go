@@ -46,13 +46,18 @@ func problemsJSON(ps resource.Problems) []problemJSON {
 	return out
 }
 
-// responseJSON returns the response to a transaction with the fields of a struct added.
-func responseJSON(resp *musterv1.CommitResponse, more any) (json.RawMessage, error) {
-	answer, err := cmdline.MessageJSON(resp)
+// responseJSON is the response to a transaction with the fields of a struct added. A table does not pay for its encoding.
+type responseJSON struct {
+	resp *musterv1.CommitResponse
+	more any
+}
+
+func (r responseJSON) MarshalJSON() ([]byte, error) {
+	answer, err := cmdline.MessageJSON(r.resp)
 	if err != nil {
 		return nil, err
 	}
-	fields, err := json.Marshal(more)
+	fields, err := json.Marshal(r.more)
 	if err != nil {
 		return nil, err
 	}
@@ -101,10 +106,15 @@ func (c *client) namerOf(ctx context.Context, src *apply.Source, changes []*must
 // warn prints the warnings of this program and of the server that the last transaction did not have.
 func (c *client) warn(ctx context.Context, src *apply.Source, resp *musterv1.CommitResponse, changes []*musterv1.Change) {
 	warnings := src.MergeWarnings(resp, changes)
+	warned, reviewed := map[resource.Problem]bool{}, map[[2]string]bool{}
+	for _, p := range c.warned {
+		warned[p] = true
+	}
+	for _, p := range c.reviewed {
+		reviewed[[2]string{p.Object.String(), p.Message}] = true
+	}
 	fresh := slices.DeleteFunc(slices.Clone(warnings), func(p resource.Problem) bool {
-		return slices.Contains(c.warned, p) || slices.ContainsFunc(c.reviewed, func(q resource.Problem) bool {
-			return q.Message == p.Message && (q.Object == p.Object || q.Object.String() == p.Path)
-		})
+		return warned[p] || reviewed[[2]string{p.Object.String(), p.Message}] || reviewed[[2]string{p.Path, p.Message}]
 	})
 	cmdline.PrintProblems(c.App.Env.Stderr, apply.InOrder(fresh), c.namerOf(ctx, src, changes, resp.GetChanges()))
 	c.warned = warnings

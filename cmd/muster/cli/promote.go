@@ -227,11 +227,7 @@ func (p *promotion) run(ctx context.Context, c *client) error {
 		return err
 	}
 	req.Message, req.Changes = promote.Message(p.from, sourceRevision, p.write.message), planned.Changes()
-	var after []*musterv1.Resource
-	for _, r := range planned.After {
-		after = append(after, proto.CloneOf(r))
-	}
-	ties, err := tiesOf(planned.Puts, after)
+	ties, err := tiesOf(planned.Puts, planned.After)
 	if err != nil {
 		return err
 	}

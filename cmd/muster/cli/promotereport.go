@@ -80,12 +80,9 @@ func (p *promotion) report(resp *musterv1.CommitResponse, differences []promote.
 		Fields   []string `json:"fields,omitempty"`
 		UsedBy   string   `json:"used_by,omitempty"`
 	}
-	answer, err := responseJSON(resp, map[string]any{"differences": each(differences, func(d promote.Difference) differenceJSON {
+	answer := responseJSON{resp, map[string]any{"differences": each(differences, func(d promote.Difference) differenceJSON {
 		return differenceJSON{d.Key.String(), called.Of(d.Key), d.State, d.Selected, d.Fields, objectName(d.UsedBy)}
-	})})
-	if err != nil {
-		return err
-	}
+	})}}
 	return p.Print(answer, func(t *cmdline.Table) {
 		changesTable(p.to, resp, called, p.write.dryRun)(t)
 		if len(differences) > 0 {

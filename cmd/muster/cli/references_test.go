@@ -24,7 +24,7 @@ func eachString(v *structpb.Value, visit func(*string)) {
 }
 
 func TestLint_AcceptsAReferenceInAnyStringOfAPlugin(t *testing.T) {
-	reader := apply.Reader{Validator: resource.Validator{Plugins: plugin.Set()}, Compile: compilerFor(noObject)}
+	reader := apply.Reader{Validator: resource.Validator{Plugins: plugin.Set()}, Compile: compilerFor(noObject, 0)}
 	examples := []string{`routes:
 - {id: a, uri: /a, plugins: {redirect: {regex_uri: ["^/(.*)", /b/$1]}}}
 - {id: c, uri: /c, upstream: {nodes: []}, plugins: {request-validation: {body_schema: {type: object}}}}

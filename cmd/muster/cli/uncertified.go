@@ -75,11 +75,7 @@ func (c *client) printApplied(ctx context.Context, files *apply.Source, resp *mu
 	if len(uncertified.Names) == 0 {
 		return printChanges(c.App, c.Group, resp, called, w.dryRun)
 	}
-	answer, err := responseJSON(resp, uncertified)
-	if err != nil {
-		return err
-	}
-	return c.App.Print(answer, func(t *cmdline.Table) {
+	return c.App.Print(responseJSON{resp, uncertified}, func(t *cmdline.Table) {
 		changesTable(c.Group, resp, called, w.dryRun)(t)
 		uncertified.addTo(t, c.Group)
 	})

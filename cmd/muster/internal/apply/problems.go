@@ -77,9 +77,13 @@ func (s *Source) Locate(p resource.Problem, changes []*musterv1.Change) resource
 func (s *Source) MergeWarnings(resp *musterv1.CommitResponse, changes []*musterv1.Change) resource.Problems {
 	local := withoutGuesses(s.Warnings, changes)
 	warnings := slices.Clone(local)
+	warned := map[resource.Problem]bool{} // by object and path
+	for _, p := range local {
+		warned[resource.Problem{Object: p.Object, Path: p.Path}] = true
+	}
 	for _, w := range resp.GetWarnings() {
 		p := s.Locate(resource.Problem{Path: w.GetField(), Message: w.GetMessage(), Hint: w.GetHint(), Warning: true}, changes)
-		if !slices.ContainsFunc(local, func(q resource.Problem) bool { return q.Object == p.Object && q.Path == p.Path }) {
+		if !warned[resource.Problem{Object: p.Object, Path: p.Path}] {
 			warnings = append(warnings, p)
 		}
 	}

@@ -74,8 +74,12 @@ func (s *Source) withLeftOut(problems, warnings resource.Problems) (_, _ resourc
 		r := objects[p.Object]
 		return r.GetCustomPlugin() == nil && slices.ContainsFunc(resource.Sources(r), func(code resource.Source) bool { return code.Path == p.Path })
 	}
+	known := map[resource.Problem]bool{}
+	for _, p := range slices.Concat(problems, warnings) {
+		known[p] = true
+	}
 	for _, p := range refused {
-		if inCode(p) && !slices.Contains(problems, p) {
+		if inCode(p) && !known[p] {
 			problems = append(problems, p)
 		}
 	}
@@ -83,7 +87,7 @@ func (s *Source) withLeftOut(problems, warnings resource.Problems) (_, _ resourc
 		if guessed[p.Object] && overlap.IsTie(p) {
 			p = overlap.Tolerated(p)
 		}
-		if (overlap.IsTie(p) || inCode(p)) && !slices.Contains(warnings, p) {
+		if (overlap.IsTie(p) || inCode(p) || IsUnchecked(p)) && !known[p] {
 			warnings = append(warnings, p)
 		}
 	}

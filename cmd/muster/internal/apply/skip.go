@@ -82,7 +82,8 @@ func (s *Source) ApplyValid(ctx context.Context, g Group, opts Options) (*Result
 }
 
 // try applies the objects. A local trial comes first: it finds more problems at once than the server,
-// and a refusal by the server leaves an audit record.
+// and a refusal by the server leaves an audit record. If the trial stops at the default limit on the compiled size,
+// the server still checks all objects, within the group's own limit.
 func (s *skipping) try(ctx context.Context, opts Options) (*Result, error) {
 	trial := &Source{places: s.places, stored: s.stored, compile: s.compile, storedPlugins: s.storedPlugins} // a trial modifies its objects
 	for _, r := range s.Resources {

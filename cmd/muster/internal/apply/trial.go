@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/musterhq/muster/internal/manual"
 	"github.com/musterhq/muster/internal/plan"
 	"github.com/musterhq/muster/internal/secretref"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
@@ -11,7 +12,21 @@ import (
 )
 
 // Compiler commits objects to an empty group and compiles it, like a server. It may modify the objects.
+// If it stops at the limit on the compiled size, it returns the warning [Unchecked].
 type Compiler func(objects []*musterv1.Resource) (problems, warnings resource.Problems, err error)
+
+const uncheckedMessage = "the files were not checked to their end: "
+
+// Unchecked returns the warning that a trial has stopped early, so that the files may have any further problem.
+func Unchecked(cause error) resource.Problem {
+	return resource.Problem{
+		Code: resource.CodeTooLarge, Warning: true, Message: uncheckedMessage + cause.Error(),
+		Hint: "see " + manual.URL("docs/reference/limits.md#compiled-size"),
+	}
+}
+
+// IsUnchecked reports whether a problem is from [Unchecked].
+func IsUnchecked(p resource.Problem) bool { return strings.HasPrefix(p.Message, uncheckedMessage) }
 
 // Trial compiles the objects that need nothing outside the files, and finds the ties and the faulty code of most
 // others. It modifies the objects: the group sets their times.
@@ -34,7 +49,7 @@ func (s *Source) Trial() (problems, warnings resource.Problems, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	if len(objects) < len(s.Resources) {
+	if len(objects) < len(s.Resources) && !slices.ContainsFunc(warnings, IsUnchecked) {
 		if refused, warnings, err = s.withLeftOut(refused, warnings); err != nil {
 			return nil, nil, err
 		}
@@ -44,16 +59,29 @@ func (s *Source) Trial() (problems, warnings resource.Problems, err error) {
 		warnings[i] = at(w, s.places[w.Object], w.Object)
 	}
 	problems = append(problems, refused...)
-	var placed resource.Problems
-	for _, p := range problems {
-		// The secret behind a mask may be valid.
-		if r := whole[p.Object]; r != nil && len(resource.WithoutMasked(r, resource.Problems{p})) == 0 {
-			continue
-		}
-		placed = append(placed, at(p, s.places[p.Object], p.Object))
+	placed := withoutMasked(problems, whole)
+	for i, p := range placed {
+		placed[i] = at(p, s.places[p.Object], p.Object)
 	}
 	placed, _ = s.tolerate(placed).Warnings()
 	return InOrder(placed), warnings, nil
+}
+
+// withoutMasked drops the problems with masks, because the secrets behind them may be valid. It reads each object once.
+func withoutMasked(problems resource.Problems, objects map[resource.Key]*musterv1.Resource) (kept resource.Problems) {
+	byObject := map[resource.Key]resource.Problems{}
+	for _, p := range problems {
+		byObject[p.Object] = append(byObject[p.Object], p)
+	}
+	for _, p := range problems {
+		own := byObject[p.Object]
+		if r := objects[p.Object]; r != nil {
+			own = resource.WithoutMasked(r, own)
+		}
+		kept = append(kept, own...)
+		delete(byObject, p.Object)
+	}
+	return kept
 }
 
 // decidable leaves out the problems that only a server can judge, because they depend on the value of a secret. A plugin that
@@ -141,7 +169,7 @@ func (s *Source) tolerate(problems resource.Problems) resource.Problems {
 	return problems
 }
 
-// Lint returns the problems of one text, or if it has none, the problems of a trial.
+// Lint returns the problems of one text, or if it has none, the problems of a trial. Of the warnings it returns only [Unchecked].
 func (r Reader) Lint(name string, data []byte) (resource.Problems, error) {
 	file, problems := r.Decoder.File(name, data)
 	if file == nil {
@@ -154,6 +182,6 @@ func (r Reader) Lint(name string, data []byte) (resource.Problems, error) {
 	if refused, _ := problems.Warnings(); len(refused) > 0 {
 		return refused, nil
 	}
-	problems, _, err := s.Trial()
-	return problems, err
+	problems, warnings, err := s.Trial()
+	return append(problems, slices.DeleteFunc(warnings, func(p resource.Problem) bool { return !IsUnchecked(p) })...), err
 }
