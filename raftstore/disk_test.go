@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -211,6 +212,12 @@ func TestElection_ServersWithFullDisksDoNotStand(t *testing.T) {
 	time.Sleep(several)
 	if rose := terms() - before; rose > 0 {
 		t.Errorf("the terms rose by %d in %s", rose, several)
+	}
+	_, writeErr := left[0].Apply(testCtx(t), putService("g", "a", ""))
+	for _, err := range []error{writeErr, left[0].ReadIndex(testCtx(t))} {
+		if !errors.Is(err, ErrDiskFull) || !errors.Is(err, ErrNoLeader) || !strings.HasPrefix(err.Error(), "the disk of ") {
+			t.Errorf("want the full disk as the cause, got %v", err)
+		}
 	}
 	for _, m := range left {
 		disks[m.id].free.Store(1 << 40)

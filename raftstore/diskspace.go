@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -52,6 +53,15 @@ func (m *spaceMonitor) check() error {
 		return full
 	}
 	return nil
+}
+
+// explain adds a full disk to the error of a wait, which may be nil. The disk comes first, because it is the likely cause: a server
+// without space neither stores changes nor stands for election.
+func (m *spaceMonitor) explain(err error) error {
+	if full := m.check(); full != nil && err != nil {
+		return fmt.Errorf("%w; %w", full, err)
+	}
+	return err
 }
 
 func freeBytes(dir string) (uint64, error) {

@@ -34,7 +34,8 @@ func (s *Store) noLeaderTimeout() time.Duration { return max(5*time.Second, 5*s.
 
 // pauseForLeader is pause for calls that only a leader can answer. It fails after
 // noLeaderTimeout, with a reason that the caller's own timeout would not give.
-func (s *Store) pauseForLeader(ctx context.Context, attempt int) error {
+func (s *Store) pauseForLeader(ctx context.Context, attempt int) (err error) {
+	defer func() { err = s.space.explain(err) }()
 	if s.removed.Load() {
 		return fmt.Errorf("%w: %w", ErrNoLeader, errRemoved)
 	}

@@ -57,7 +57,7 @@ func (s *Store) behindError() error {
 	err := fmt.Errorf("%w: it has been behind for more than %s, with log index %d applied and %d committed",
 		ErrNotReady, s.cfg.BehindAfter, s.State().Index(), s.committed.Load())
 	if full := s.space.check(); full != nil {
-		return fmt.Errorf("%w; %s", err, full.Error())
+		return fmt.Errorf("%w; %w", err, full)
 	}
 	return err
 }
@@ -129,11 +129,13 @@ const behindReadWait = time.Second
 
 // waitReadable is waitIndex for a linearizable read.
 func (s *Store) waitReadable(ctx context.Context, index uint64) error {
-	if s.behind.Load() && s.raft.State() != raft.Leader {
+	if behind := s.behind.Load(); (behind || s.log.spent.Load()) && s.raft.State() != raft.Leader {
 		wait, cancel := context.WithTimeout(ctx, behindReadWait)
 		defer cancel()
-		if s.waitIndex(wait, index) != nil {
+		if err := s.waitIndex(wait, index); err != nil && behind {
 			return s.behindError()
+		} else if err != nil {
+			return s.space.explain(ErrNotReady)
 		}
 	}
 	if err := s.waitIndex(ctx, index); err != nil {

@@ -16,6 +16,7 @@ import (
 const (
 	reasonOutcomeUnknown = "OUTCOME_UNKNOWN"
 	metaAnswering        = "voters_answering"
+	metaDiskFull         = "disk_full"
 )
 
 // Cause says why the client gave up on a call, or did not make it.
@@ -28,6 +29,7 @@ const (
 	NoTLS                       // TLS was spoken to a plaintext port
 	NoPlaintext                 // plaintext was spoken to a TLS port
 	NotReady                    // the servers are starting, or electing a leader
+	DiskFull                    // a server cannot serve, and its disk is full
 	NoMajority                  // the servers have been without a leader for a while
 	OutcomeUnknown              // a write may have been committed
 	TimedOut                    // there was no response within Config.Timeout
@@ -82,6 +84,8 @@ func (c *Conn) Unavailable(err error) error {
 	msg := status.Convert(err).Message()
 	cause, text := Unreachable, " cannot be reached: "+transportCause(msg)
 	switch {
+	case Info(err).GetMetadata()[metaDiskFull] != "":
+		cause, text = DiskFull, ": "+msg
 	case majorityLost(err):
 		cause, text = NoMajority, ": "+msg
 	case Info(err).GetReason() == reasonOutcomeUnknown:

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/health"
@@ -29,8 +30,8 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestConstantsAreThoseOfTheServer(t *testing.T) {
-	got := [...]any{maxChanges, maxTransaction, MaxRequest, reasonOutcomeUnknown, metaAnswering}
-	want := [...]any{admin.MaxChanges, admin.MaxTransaction, admin.MaxRequest, admin.ReasonOutcomeUnknown, admin.MetaAnswering}
+	got := [...]any{maxChanges, maxTransaction, MaxRequest, reasonOutcomeUnknown, metaAnswering, metaDiskFull}
+	want := [...]any{admin.MaxChanges, admin.MaxTransaction, admin.MaxRequest, admin.ReasonOutcomeUnknown, admin.MetaAnswering, admin.MetaDiskFull}
 	if got != want {
 		t.Errorf("got %v, want %v", got, want)
 	}
@@ -167,5 +168,16 @@ func TestUnavailable_NamesARefusedClientCertificate(t *testing.T) {
 	err := c.Unavailable(status.Error(codes.Unavailable, `connection error: desc = "error reading server preface: remote error: tls: expired certificate"`))
 	if !strings.HasSuffix(err.Error(), "tls: expired certificate") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestUnavailable_BlamesAFullDiskBeforeTheMissingLeader(t *testing.T) {
+	st, err := status.New(codes.Unavailable, "the disk is full").WithDetails(&errdetails.ErrorInfo{Metadata: map[string]string{metaDiskFull: "true", metaAnswering: "3"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &Conn{cfg: Config{Addresses: Addresses{{HostPort: "a:1"}}}}
+	if got, _ := errors.AsType[*Error](c.Unavailable(st.Err())); got.Cause != DiskFull {
+		t.Errorf("cause %d: %v", got.Cause, got)
 	}
 }

@@ -59,6 +59,10 @@ const (
 // ReasonNoLeader that lasts longer than an election.
 const MetaAnswering = "voters_answering"
 
+// MetaDiskFull is a key in the metadata of ReasonNoLeader and ReasonNotReady if the server's own disk is full.
+// Another server may still be able to serve the call.
+const MetaDiskFull = "disk_full"
+
 // violation is one problem of a request.
 type violation struct {
 	field   string // from the request's root: changes[3].put.route.uris[0]
@@ -223,6 +227,10 @@ func classifyStore(err error) mapped {
 	retry := []protoadapt.MessageV2{&errdetails.RetryInfo{RetryDelay: durationpb.New(200 * time.Millisecond)}}
 	var notLeader *raftstore.NotLeaderError
 	var lost *raftstore.NoMajorityError
+	meta := map[string]string{}
+	if errors.Is(err, raftstore.ErrDiskFull) {
+		meta[MetaDiskFull] = "true"
+	}
 	switch {
 	case errors.Is(err, raftstore.ErrUnknown):
 		// This comes first, whatever else the error wraps. Clients retry UNAVAILABLE by
@@ -231,13 +239,15 @@ func classifyStore(err error) mapped {
 	case errors.As(err, &notLeader):
 		return mapped{codes.Unavailable, ReasonNotLeader, msg, map[string]string{"leader": notLeader.Leader}, retry}
 	case errors.As(err, &lost):
-		return mapped{codes.Unavailable, ReasonNoLeader, lost.Error(), map[string]string{
-			MetaAnswering: strconv.Itoa(lost.Answering), "voters": strconv.Itoa(lost.Voters),
-		}, retry}
+		if meta[MetaDiskFull] == "" {
+			msg = lost.Error()
+		}
+		meta[MetaAnswering], meta["voters"] = strconv.Itoa(lost.Answering), strconv.Itoa(lost.Voters)
+		return mapped{codes.Unavailable, ReasonNoLeader, msg, meta, retry}
 	case errors.Is(err, raftstore.ErrNoLeader):
-		return mapped{codes.Unavailable, ReasonNoLeader, msg, nil, retry}
+		return mapped{codes.Unavailable, ReasonNoLeader, msg, meta, retry}
 	case errors.Is(err, raftstore.ErrNotReady), errors.Is(err, raftstore.ErrStopped), errors.Is(err, errStopping):
-		return mapped{codes.Unavailable, ReasonNotReady, msg, nil, retry}
+		return mapped{codes.Unavailable, ReasonNotReady, msg, meta, retry}
 	case errors.Is(err, raftstore.ErrDiskFull):
 		return mapped{codes.ResourceExhausted, ReasonDiskFull, msg, nil, nil}
 	case errors.Is(err, raftstore.ErrNotMember):

@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -312,6 +314,14 @@ func TestToStatus(t *testing.T) {
 		{fleet.ErrGroupDropped, codes.NotFound, ReasonGroupDropped},
 	} {
 		wantCode(t, toStatus(c.err), c.code, c.reason)
+	}
+	for _, cause := range []error{raftstore.ErrNoLeader, raftstore.ErrNotReady, &raftstore.NoMajorityError{Answering: 3, Voters: 3}} {
+		// Clients must still try the other servers.
+		st := status.Convert(toStatus(fmt.Errorf("%w; %w", &raftstore.DiskFullError{Dir: "/d"}, cause)))
+		info, _ := st.Details()[0].(*errdetails.ErrorInfo)
+		if st.Code() != codes.Unavailable || !strings.HasPrefix(st.Message(), "the disk of /d is full") || info.GetMetadata()[MetaDiskFull] == "" {
+			t.Errorf("a full disk and %v: got %v with %v", cause, st, info)
+		}
 	}
 	if toStatus(nil) != nil {
 		t.Error("nil became an error")

@@ -68,6 +68,9 @@ func (a *App) Report(ctx context.Context, err error) int {
 	return code
 }
 
+// freeSpace is the suggestion for a full disk.
+const freeSpace = "again after you have freed space; muster cluster peers shows which servers have too little"
+
 // Classify returns the exit code of an error, and a suggestion that may help.
 func Classify(err error) (code int, try string) {
 	var f *Failure
@@ -100,6 +103,8 @@ func Classify(err error) (code int, try string) {
 	}
 	if info, _ := Detail[*errdetails.ErrorInfo](err); info.GetReason() == admin.ReasonQuotaExceeded {
 		return ExitConflict, "muster group quota " + ShellQuote(info.GetMetadata()["group"]) + "; an admin of all groups can raise it"
+	} else if info.GetReason() == admin.ReasonDiskFull {
+		return ExitUnavailable, freeSpace
 	}
 	switch s.Code() {
 	case codes.InvalidArgument, codes.OutOfRange:
@@ -185,6 +190,8 @@ func classifyCall(e *failover.Error) (code int, try string) {
 		return ExitConflict, ""
 	case failover.TimedOut:
 		return ExitTimeout, "muster cluster peers; or a longer --request-timeout"
+	case failover.DiskFull:
+		return ExitUnavailable, freeSpace
 	case failover.NoMajority:
 		return ExitUnavailable, "muster cluster peers, which shows which servers are reachable"
 	case failover.OutcomeUnknown:
