@@ -180,7 +180,8 @@ type Timing struct {
 	// Retry is the wait before the handler gets a failed update again; it doubles each time,
 	// up to 30 s. A failed write to CacheDir is repeated likewise, up to 15 s. Default: 1 s.
 	Retry time.Duration
-	// Keepalive is the interval of HTTP/2 pings. Default: 30 s; the least is 10 s.
+	// Keepalive is how long a server may be silent before it gets an HTTP/2 ping. If it stays
+	// silent for another 10 s, the next server is tried. Default: 10 s, which is also the least.
 	Keepalive time.Duration
 	// FallbackStore is how long a client with nothing in service waits for a server before it
 	// reads the fallback store; if every server has failed it does so at once. Default: 2 s.
@@ -262,7 +263,7 @@ func (t Timing) withDefaults() Timing {
 	orDefault(&t.Manifest, 500*time.Millisecond)
 	orDefault(&t.Incomplete, 10*time.Second)
 	orDefault(&t.Retry, time.Second)
-	orDefault(&t.Keepalive, 30*time.Second)
+	orDefault(&t.Keepalive, defaultKeepalive)
 	orDefault(&t.FallbackStore, 2*time.Second)
 	orDefault(&t.FallbackStoreRetry, 30*time.Second)
 	t.Rebalance = cmp.Or(t.Rebalance, 15*time.Second)

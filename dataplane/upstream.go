@@ -95,6 +95,13 @@ const (
 	connWindow   = 512 << 10
 )
 
+// A frozen server is left after the sum of these. Any frame from the server counts as an answer, so a slow link suffices: at
+// pace.LeastRate a TLS record arrives every 4 s, and during an upload a window update every 8 s. Servers allow a ping every 5 s.
+const (
+	defaultKeepalive = 10 * time.Second
+	pingTimeout      = 10 * time.Second
+)
+
 // NewUpstream returns an Upstream. It connects when a client first uses a server.
 func NewUpstream(cfg UpstreamConfig) (*Upstream, error) {
 	servers, err := usableServers(cfg.Servers, cmp.Or(cfg.Logger, slog.Default()))
@@ -110,7 +117,7 @@ func NewUpstream(cfg UpstreamConfig) (*Upstream, error) {
 	case !cfg.Insecure:
 		return nil, ErrNoSecurity
 	}
-	orDefault(&cfg.Keepalive, 30*time.Second)
+	orDefault(&cfg.Keepalive, defaultKeepalive)
 	calls := []grpc.CallOption{grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(math.MaxInt32)}
 	options := []grpc.DialOption{
 		grpc.WithDefaultCallOptions(calls...),
@@ -186,7 +193,7 @@ func (u *Upstream) acquire(server string) (*sharedConn, error) {
 		return c, nil
 	}
 	c := &sharedConn{server: server, refs: 1, calm: u.calm[server]}
-	pings := keepalive.ClientParameters{Time: u.pings, Timeout: 10 * time.Second}
+	pings := keepalive.ClientParameters{Time: u.pings, Timeout: pingTimeout}
 	if c.calm {
 		pings.Time = max(pings.Time, calmPings)
 	}
