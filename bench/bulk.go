@@ -69,36 +69,39 @@ type bulkRun struct{ muster, dir, file string }
 // bulkSample is CPU in seconds and memory in MB.
 type bulkSample struct{ client, server, start, memory float64 }
 
-// run runs a program to its end and returns its CPU time and the most memory that it had.
+// run runs a program to its end and returns its CPU time and the most memory that it had, also if the program fails.
 func (b bulkRun) run(ctx context.Context, program string, args ...string) (cpu, megabytes float64, err error) {
 	var said bytes.Buffer
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Stderr = &said
-	if err := cmd.Run(); err != nil {
-		return 0, 0, fmt.Errorf("%s: %w: %s", args[0], err, &said)
+	if err = cmd.Run(); err != nil {
+		err = fmt.Errorf("%s: %w: %s", args[0], err, &said)
+	}
+	if cmd.ProcessState == nil {
+		return 0, 0, err
 	}
 	if usage, ok := cmd.ProcessState.SysUsage().(*syscall.Rusage); ok {
 		megabytes = float64(usage.Maxrss) / 1024
 	}
-	return (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds(), megabytes, nil
+	return (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds(), megabytes, err
 }
 
-// sample applies the file to a new server, and starts that again.
-func (b bulkRun) sample(ctx context.Context, dir string) (got bulkSample, err error) {
+// server returns a function that runs a server on a directory while it is used. It points the commands of run at that server.
+func (b bulkRun) server(ctx context.Context, dir string) (serve func(use func(*os.Process) error) error, _ error) {
 	keys := dir + "-keys.json"
 	key, err := exec.CommandContext(ctx, b.muster, "api-key", "create", "bench", "--role", "admin", "--all-groups", "--api-keys-file", keys).Output()
 	if err != nil {
-		return got, fmt.Errorf("api-key create: %w", err)
+		return nil, fmt.Errorf("api-key create: %w", err)
 	}
 	port, err := freePort()
 	if err != nil {
-		return got, err
+		return nil, err
 	}
 	addr := "127.0.0.1:" + strconv.Itoa(port)
 	if err := errors.Join(os.Setenv("MUSTER_ADDR", addr), os.Setenv("MUSTER_API_KEY", strings.TrimSpace(string(key)))); err != nil {
-		return got, err
+		return nil, err
 	}
-	serve := func(use func(*os.Process) error) error {
+	return func(use func(*os.Process) error) error {
 		cmd := exec.CommandContext(ctx, b.muster, "server", "--server-id", "bench", "--data-dir", dir, "--bootstrap", "--insecure",
 			"--admin-addr", addr, "--xds-addr", "127.0.0.1:0", "--api-keys-file", keys, "--log-level", "error")
 		if err := cmd.Start(); err != nil {
@@ -106,6 +109,14 @@ func (b bulkRun) sample(ctx context.Context, dir string) (got bulkSample, err er
 		}
 		err := use(cmd.Process)
 		return errors.Join(err, cmd.Process.Signal(os.Interrupt), cmd.Wait())
+	}, nil
+}
+
+// sample applies the file to a new server, and starts that again.
+func (b bulkRun) sample(ctx context.Context, dir string) (got bulkSample, err error) {
+	serve, err := b.server(ctx, dir)
+	if err != nil {
+		return got, err
 	}
 	err = serve(func(server *os.Process) error {
 		if _, _, err := b.run(ctx, b.muster, "group", "create", "default"); err != nil {

@@ -43,6 +43,8 @@ func columnsOf(id string) []string {
 		return []string{"With stalled streams", "Without"}
 	case "ban":
 		return []string{"One command", "Bare commits"}
+	case "input":
+		return []string{"muster", "Baseline"}
 	case "B17":
 		return []string{"muster", "Parsing and encoding alone"}
 	}

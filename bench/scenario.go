@@ -468,7 +468,7 @@ func (r *runner) slowReader(ctx context.Context) error {
 var plainOnly = []string{"idle", "agent", "console", "pages", "growth", "B8", "B9", "B12", "B13", "B15", "B16", "B17", "B18", "proxies", "requests", "traffic", "plugins", "routes", "limits", "logs", "memory", "groups", "ban", "certificates", "listeners", "tree", "rollouts", "rolloutcost", "discovery", "shapes", "pairs", "onebyone"}
 
 // namedOnly are scenarios that take gigabytes or minutes, or need other software.
-var namedOnly = []string{"idle", "agent", "console", "certificates", "listeners", "tree", "proxies", "requests", "traffic", "plugins", "routes", "limits", "logs", "rollouts", "rolloutcost", "discovery", "shapes", "pairs", "onebyone"}
+var namedOnly = []string{"input", "idle", "agent", "console", "certificates", "listeners", "tree", "proxies", "requests", "traffic", "plugins", "routes", "limits", "logs", "rollouts", "rolloutcost", "discovery", "shapes", "pairs", "onebyone"}
 
 func (r *runner) run(ctx context.Context, only []string) error {
 	var all error
@@ -494,6 +494,7 @@ func (r *runner) run(ctx context.Context, only []string) error {
 		{[]string{"B15"}, r.failover},
 		{[]string{"B16"}, r.routing},
 		{[]string{"B17"}, r.bulk},
+		{[]string{"input"}, r.input},
 		{[]string{"certificates"}, r.certificates},
 		{[]string{"listeners"}, r.listeners},
 		{[]string{"onebyone"}, r.oneByOne},
