@@ -171,7 +171,7 @@ func lintConverted(env cmdline.Env, converted *convert.Result, limit sizeFlag) (
 				return true
 			}
 			if strings.HasPrefix(p.Message, "it makes the xDS resource ") {
-				tooLarge = append(tooLarge, resource.Problem{Code: resource.CodeTooLarge, Message: "the output is too large for one group: " + p.Message, Hint: "give routes hosts, or split the file"})
+				tooLarge = append(tooLarge, resource.Problem{Code: resource.CodeTooLarge, Message: "the output is too large for one group: " + p.Message, Hint: "give routes different hosts or paths, or split the file"})
 				return true
 			}
 			return false

@@ -17,7 +17,7 @@ func TestConvert_TooLargeForOneGroupClosesNothing(t *testing.T) {
 	fmt.Fprintf(&b, "_format_version: '3.0'\nplugins: [{name: request-transformer, config: {append: {headers: ['x-a:%s']}}}]\n", strings.Repeat("a", 8000))
 	b.WriteString("services:\n- url: http://s.test\n  routes:\n")
 	for i := range 600 {
-		fmt.Fprintf(&b, "  - {paths: [/p%d/], strip_path: false, protocols: [http, https]}\n", i)
+		fmt.Fprintf(&b, "  - {hosts: [a.test], paths: [/p%d], strip_path: false, protocols: [http, https]}\n", i)
 	}
 	m := newMachine(t)
 	m.must(os.WriteFile(filepath.Join(m.dir, "kong.yaml"), []byte(b.String()), 0o600))
