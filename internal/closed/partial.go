@@ -55,6 +55,7 @@ func (t Partial) Unread(problems resource.Problems) (resource.Problem, string) {
 	for _, r := range t.Resources {
 		objects[resource.KeyOf(r)] = r
 	}
+	guarded := guardedRoutes(objects)
 	for _, p := range problems {
 		r := objects[p.Object]
 		if r == nil || (p.Code == resource.CodeDuplicate && p.Path == "") { // an object is missing
@@ -72,7 +73,7 @@ func (t Partial) Unread(problems resource.Problems) (resource.Problem, string) {
 		case r.GetRoute() == nil && r.GetStreamRoute() == nil && r.GetService() == nil:
 		case matchField.MatchString(field) || (p.Code == resource.CodeUnknown && misspelledMatch.MatchString(p.Hint)):
 			return p, UnknownMatch
-		case field != ".filter_func" && mayBePath && guardsRoutes(r, objects):
+		case field != ".filter_func" && mayBePath && guarded[p.Object]:
 			return p, UnknownMatch // the field may have more of its hosts or paths
 		case r.GetRoute() != nil && (field == ".filter_func" || strange):
 			// This may be a condition, without which it must still precede the other routes for its path.
@@ -82,21 +83,22 @@ func (t Partial) Unread(problems resource.Problems) (resource.Problem, string) {
 	return resource.Problem{}, ""
 }
 
-// guardsRoutes reports whether a route, or one of a service's routes, may restrict access. A plugin
+// guardedRoutes returns the routes that may restrict access, and the services that do or have such a route. A plugin
 // config, and a service that is not in the files, are assumed to restrict it.
-func guardsRoutes(r *musterv1.Resource, objects map[resource.Key]*musterv1.Resource) bool {
-	if route := r.GetRoute(); route != nil {
+func guardedRoutes(objects map[resource.Key]*musterv1.Resource) map[resource.Key]bool {
+	guarded := map[resource.Key]bool{}
+	for key, r := range objects {
+		route := r.GetRoute()
 		service := objects[ServiceOf(route)].GetService()
 		routeMayGuard := hasGuard(route.GetPlugins()) || route.GetPluginConfigId() != ""
 		serviceMayGuard := route.GetServiceId() != "" && (service == nil || hasGuard(service.GetPlugins()))
-		return routeMayGuard || serviceMayGuard
-	}
-	for _, other := range objects {
-		if route := other.GetRoute(); route != nil && ServiceOf(route) == resource.KeyOf(r) && guardsRoutes(other, objects) {
-			return true
+		if routeMayGuard || serviceMayGuard {
+			guarded[key], guarded[ServiceOf(route)] = true, true
+		} else if hasGuard(r.GetService().GetPlugins()) {
+			guarded[key] = true
 		}
 	}
-	return hasGuard(r.GetService().GetPlugins())
+	return guarded
 }
 
 // Indispensable returns why nothing can be applied without an object, or "" if closing routes makes up
