@@ -117,6 +117,9 @@ func (in inputRun) multiplyingFiles(ctx context.Context) error {
 	if shared.refused {
 		in.report.text("input", what, "muster", "refused")
 	}
+	if written.refused {
+		in.report.text("input", what, "Baseline", "refused")
+	}
 	return errors.Join(sharedErr, writtenErr)
 }
 
