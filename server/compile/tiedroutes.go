@@ -16,7 +16,10 @@ func TiedRoutes(group map[resource.Key]*musterv1.Resource, written map[resource.
 	tied := map[resource.Key]bool{}
 	for _, keys := range routesBySpot(group) {
 		isWritten := func(key resource.Key) bool {
-			return slices.ContainsFunc(keysBehind(group[key].GetRoute()), func(from resource.Key) bool { return written[from] })
+			route := group[key].GetRoute()
+			service := group[resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: route.GetServiceId()}].GetService()
+			upstream := resource.Key{Kind: musterv1.Kind_KIND_UPSTREAM, ID: cmp.Or(route.GetUpstreamId(), service.GetUpstreamId())}
+			return slices.ContainsFunc(append(keysBehind(route), upstream), func(from resource.Key) bool { return written[from] })
 		}
 		if len(keys) < 2 || !slices.ContainsFunc(keys, isWritten) {
 			continue
