@@ -16,6 +16,7 @@ import (
 	"github.com/musterhq/muster/internal/loader"
 	"github.com/musterhq/muster/internal/openid"
 	"github.com/musterhq/muster/internal/overlap"
+	"github.com/musterhq/muster/internal/parallel"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -131,7 +132,7 @@ func compileAlone(objects []*musterv1.Resource, before loader.Lookup, limit comp
 		keys, changes = append(keys, e.Key), append(changes, state.Change{Key: e.Key, After: e})
 	}
 	ctx := context.Background()
-	compiled, _, refused, err := compile.Empty().NextWithin(ctx, view, changes, limit)
+	compiled, _, refused, err := compile.EmptyWith(parallel.Run).NextWithin(ctx, view, changes, limit)
 	if tooLarge, ok := errors.AsType[*compile.SizeError](err); ok {
 		return problems, append(codeWarnings, apply.Unchecked(tooLarge)), nil
 	} else if err != nil {
