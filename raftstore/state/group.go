@@ -142,7 +142,7 @@ func (g *Group) Changes(from, to uint64) ([]Change, bool) {
 }
 
 // touchedBetween lists, in key order, the keys that may differ between two views.
-func (g *Group) touchedBetween(low, high uint64, views ...View) []resource.Key {
+func (g *Group) touchedBetween(low, high uint64, before, after View) []resource.Key {
 	set := map[resource.Key]struct{}{}
 	if between := g.history.between(low, high); uint64(len(between)) == high-low {
 		for _, r := range between {
@@ -151,11 +151,9 @@ func (g *Group) touchedBetween(low, high uint64, views ...View) []resource.Key {
 			}
 		}
 	} else {
-		// Not every revision between is kept: everything in either view.
-		for _, v := range views {
-			for e := range v.Entries() {
-				set[e.Key] = struct{}{}
-			}
+		// Not every revision between is kept.
+		for c := range Differences(before, after) {
+			set[c.Key] = struct{}{}
 		}
 	}
 	keys := make([]resource.Key, 0, len(set))

@@ -108,6 +108,9 @@ func (c *client) stableVersions(ctx context.Context) plan.Versions {
 
 // versionsAt returns the versions of some objects at a revision (0: the current one).
 func (c *client) versionsAt(ctx context.Context, revision uint64, keys []resource.Key) (plan.Versions, error) {
+	if len(keys) == 0 { // a request without ids lists the whole group
+		return plan.Versions{}, nil
+	}
 	req := plan.Digests(c.Group, revision)
 	if len(keys) <= plan.MaxSelected {
 		req.Ids = each(keys, func(key resource.Key) string { return key.ID })

@@ -51,6 +51,8 @@ type fakeServer struct {
 	acme     fakeAcme
 	// beforeWrite, if set, runs before each transaction that is no dry run.
 	beforeWrite func(expectingRequest)
+	// afterCall, if set, runs before the response of each unary call is sent.
+	afterCall atomic.Pointer[func(req, resp any)]
 }
 
 func startFakeServer() (*fakeServer, error) {
@@ -160,6 +162,9 @@ func (s *fakeServer) misbehave(ctx context.Context, req any, info *grpc.UnarySer
 		s.commitAs(rival)
 	}
 	resp, err := next(ctx, req)
+	if run := s.afterCall.Load(); run != nil {
+		(*run)(req, resp)
+	}
 	if lose {
 		return nil, status.Error(codes.Unavailable, "the connection was lost")
 	}

@@ -8,12 +8,13 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/musterhq/muster/cmd/muster/internal/apply"
 	"github.com/musterhq/muster/cmd/muster/internal/cmdline"
 	"github.com/musterhq/muster/internal/display"
-	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
@@ -94,9 +95,9 @@ type rollback struct {
 // attempt compares, confirms and commits. It may be called again, and then asks no more.
 func (r *rollback) attempt(ctx context.Context, c *client) error {
 	w := r.write
-	stored, seen, err := c.pages(ctx, plan.Digests(c.Group, 0)) // first, so that an object that changes before the dry run is a conflict
+	seen, err := c.revisionOf(ctx) // first, so that an object that changes before the dry run is a conflict
 	if err != nil {
-		return c.noGroup(err)
+		return err
 	}
 	if err := w.checkBase(ctx, c, seen); err != nil {
 		return err
@@ -135,6 +136,12 @@ func (r *rollback) attempt(ctx context.Context, c *client) error {
 	if err := r.checkLifted(c, preview.GetLiftedGuards()); err != nil {
 		return err
 	}
+	read, err := c.versionsAt(ctx, seen, changedKeys(preview.GetChanges()))
+	if status.Code(err) == codes.OutOfRange { // newer revisions have pushed it out of the history
+		return c.conflict(ctx, status.Error(codes.Aborted, ""), &seen)
+	} else if err != nil {
+		return err
+	}
 	req.LiftGuards = r.liftGuards || len(preview.GetLiftedGuards()) > 0
 	if w.asks(c) {
 		r.confirmedLifts = preview.GetLiftedGuards()
@@ -146,7 +153,7 @@ func (r *rollback) attempt(ctx context.Context, c *client) error {
 		return c.newerRevisions(ctx, r.seen)
 	}
 	req.DryRun, req.ExpectedRevision = false, &seen
-	if req.ExpectedObjects, err = c.expect(ctx, plan.VersionsOf(changedKeys(preview.GetChanges()), stored), nil, false); err != nil {
+	if req.ExpectedObjects, err = c.expect(ctx, read, nil, false); err != nil {
 		return err
 	}
 	resp, err := c.Rollback(ctx, req)

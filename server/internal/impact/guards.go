@@ -105,26 +105,32 @@ func (d Difference) exposures(deleted []*state.Entry) (warnings resource.Problem
 }
 
 // Bypasses returns a warning for each new or moved route that may take requests from a more restricted route which
-// stays. It costs O(routes of the group) if there are any.
+// stays. It costs O(changed routes and those that they overlap); without Find, O(routes of the group).
 func (d Difference) Bypasses() (warnings resource.Problems) {
-	guarded := sync.OnceValue(func() *overlap.Index {
-		var index overlap.Index
-		for e := range d.Before.All(musterv1.Kind_KIND_ROUTE) {
-			if get(d.After, e.Key) != nil && len(guardsOf(d.Before, e).Plugins()) > 0 {
-				index.Add(e.Resource.GetRoute(), serviceOf(d.Before, e), false)
-			}
-		}
-		return &index
-	})
-	global := globalGuards(d.After)
+	var moved []*state.Entry
 	for _, c := range d.routes(func(c state.Change) bool { return c.Key.Kind == musterv1.Kind_KIND_SERVICE }) {
-		if c.After == nil || !d.moves(c) {
-			continue
+		if c.After != nil && d.moves(c) {
+			moved = append(moved, c.After)
 		}
-		for _, other := range d.takenBy(guarded(), c.After) {
-			if lost := guardsOf(d.Before, other).Plugins().Without(guardsOf(d.After, c.After), global); len(lost) > 0 {
-				warnings = append(warnings, resource.Problem{Object: c.Key, Warning: true, Message: fmt.Sprintf(
-					"may take requests from %s, but is not restricted by %s", titleBeside(d.Before, other, c.After), strings.Join(lost, ", "))})
+	}
+	if len(moved) == 0 {
+		return nil
+	}
+	// The index has the places from before the change. Near knows only the later ones, which differ for the moved routes.
+	var guarded overlap.Index
+	seen := map[resource.Key]bool{}
+	for _, stays := range slices.AppendSeq(slices.Clone(moved), d.Near(moved)) {
+		if e, had := d.Before.Get(stays.Key); had && e.Key.Kind == musterv1.Kind_KIND_ROUTE && !seen[e.Key] && len(guardsOf(d.Before, e).Plugins()) > 0 {
+			guarded.Add(e.Resource.GetRoute(), serviceOf(d.Before, e), false)
+		}
+		seen[stays.Key] = true
+	}
+	global := globalGuards(d.After)
+	for _, route := range moved {
+		for _, other := range d.takenBy(&guarded, route) {
+			if lost := guardsOf(d.Before, other).Plugins().Without(guardsOf(d.After, route), global); len(lost) > 0 {
+				warnings = append(warnings, resource.Problem{Object: route.Key, Warning: true, Message: fmt.Sprintf(
+					"may take requests from %s, but is not restricted by %s", titleBeside(d.Before, other, route), strings.Join(lost, ", "))})
 				break
 			}
 		}

@@ -52,7 +52,8 @@ func randomChanges(random *rand.Rand, view state.View) (changes []*musterv1.Chan
 	return changes
 }
 
-func TestLostGuards_AreTheSameWithALookup(t *testing.T) {
+func TestLostGuardsAndBypasses_AreTheSameWithALookup(t *testing.T) {
+	warningsOf := func(d impact.Difference) resource.Problems { return slices.Concat(d.LostGuards(), d.Bypasses()) }
 	st, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", HistoryLimit: 6, Level: state.GroupLevel}}})
 	g, _ := st.Group("g")
 	random, lookup := rand.New(rand.NewPCG(1, 2)), &listing.Lookup{Terms: impact.Places}
@@ -67,7 +68,7 @@ func TestLostGuards_AreTheSameWithALookup(t *testing.T) {
 			continue
 		}
 		d := impact.Difference{Before: g.View(), After: after.Group.View(), Changes: after.Changes}
-		want := d.LostGuards()
+		want := warningsOf(d)
 		d.Find = func(prefixes []string) iter.Seq[*state.Entry] {
 			committed := line[max(0, len(line)-1-random.IntN(3))] // the others are pending
 			found := slices.Collect(lookup.Find(committed, after.Group, prefixes))
@@ -76,7 +77,7 @@ func TestLostGuards_AreTheSameWithALookup(t *testing.T) {
 			}
 			return slices.Values(found)
 		}
-		if got := d.LostGuards(); !slices.Equal(got, want) {
+		if got := warningsOf(d); !slices.Equal(got, want) {
 			t.Fatalf("step %d: got %v, want %v", step, got, want)
 		}
 		if random.IntN(4) > 0 { // else it was a dry run
