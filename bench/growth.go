@@ -1,20 +1,15 @@
 package main
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
-	"io"
-	"net/http"
 	"os"
-	"path/filepath"
-	"runtime"
+	"slices"
+	"strconv"
 	"strings"
-	"time"
-
-	"github.com/musterhq/muster/cmd/muster/cli"
-	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 )
 
 // The most that an operation on one object may cost in a group of ten times the size, as a multiple.
@@ -23,189 +18,113 @@ const (
 	maxCountGrowth = 1.5
 )
 
-// growth measures operations on one object in a large group, against a tenth of it. The counts of allocations and
-// their bytes do not depend on the machine's load, so a smoke run checks only them.
-func (r *runner) growth(ctx context.Context) error {
-	dir, err := os.MkdirTemp("", "muster-bench-")
-	if err != nil {
-		return err
-	}
-	defer func() { _ = os.RemoveAll(dir) }()
-	large := r.size(10000, 1000)
-	for _, layout := range layouts() {
-		if err := r.growthIn(ctx, filepath.Join(dir, layout.id), layout, [2]int{large / 10, large}); err != nil {
-			return fmt.Errorf("%s: %w", layout.name, err)
-		}
-	}
-	return nil
+// minRoutes leaves a guarded route for each run of the operation that deletes one, and the pages that operations ask for.
+const minRoutes = 100
+
+// growthFlags choose a part of the matrix. The zero value is all of it, at the default sizes.
+type growthFlags struct {
+	shapes, operations []string
+	sizes              [2]int
+	// matrix prints every row, instead of the worst of each shape.
+	matrix bool
 }
 
-func (r *runner) growthIn(ctx context.Context, dir string, layout layout, sizes [2]int) error {
-	raft, admin, err := twoPorts()
-	if err != nil {
-		return err
-	}
-	server, err := spawn(ctx, "node", "-id", layout.id, "-dir", dir, "-raft", raft, "-admin", admin, "-addr", "127.0.0.1:0")
-	if err != nil {
-		return err
-	}
-	defer server.stop()
-	if _, err := server.call(request{Do: "addr"}); err != nil {
-		return err
-	}
-	conn, err := dialEagerly(admin)
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	certs, err := newCertificates()
-	if err != nil {
-		return err
-	}
-	var users [2]*user
-	for i, size := range sizes {
-		users[i] = &user{api: musterv1.NewAdminServiceClient(conn), addr: admin, dir: dir, group: groupName(i), services: size, layout: layout, certs: certs}
-		if err := users[i].fill(ctx); err != nil {
-			return err
+func (f *growthFlags) add(fs *flag.FlagSet) {
+	list := func(into *[]string) func(string) error {
+		return func(text string) error {
+			*into = strings.Split(text, ",")
+			return nil
 		}
 	}
-	for _, op := range layout.operations {
-		var costs [2]costs
-		for round := range 1 + r.size(2*r.samples+1, 3) { // the first one warms up, and builds the indexes
-			for i, u := range users {
-				if round == 1 {
-					costs[i] = nil
-				}
-				u.n++
-				atServer, atClient, err := measure(server, func() error { return op.run(ctx, u) })
+	fs.Func("shapes", "for growth: shapes or their halves, such as nohost/small,large", list(&f.shapes))
+	fs.Func("ops", "for growth: operations or their classes, such as rollback,revert,read", list(&f.operations))
+	fs.Func("sizes", "for growth: the routes of the two groups, such as 200,2000", func(text string) error {
+		a, b, _ := strings.Cut(text, ",")
+		small, err1 := strconv.Atoi(a)
+		large, err2 := strconv.Atoi(b)
+		if err1 != nil || err2 != nil || small < minRoutes || large <= small {
+			return fmt.Errorf("want two ascending numbers of at least %d", minRoutes)
+		}
+		f.sizes = [2]int{small, large}
+		return nil
+	})
+	fs.BoolVar(&f.matrix, "matrix", false, "for growth: print every row, instead of the worst of each shape")
+}
+
+// chosen returns the items that have one of the wanted names, or all if none is wanted.
+func chosen[T any](items []T, wanted []string, namesOf func(T) []string) ([]T, error) {
+	var known []string
+	items = slices.DeleteFunc(slices.Clone(items), func(item T) bool {
+		known = append(known, namesOf(item)...)
+		return len(wanted) > 0 && !slices.ContainsFunc(namesOf(item), func(name string) bool { return slices.Contains(wanted, name) })
+	})
+	for _, name := range wanted {
+		if !slices.Contains(known, name) {
+			return nil, fmt.Errorf("%q is not one of %s", name, strings.Join(slices.Compact(slices.Sorted(slices.Values(known))), ", "))
+		}
+	}
+	return items, nil
+}
+
+// growth measures each operation in a small and a large group of each shape. A shape that fails does not end the run,
+// because an older binary may refuse its size.
+func (r *runner) growth(ctx context.Context) error {
+	shapes, err1 := chosen(groupShapes(), r.growthFlags.shapes, groupShape.names)
+	ops, err2 := chosen(operations(), r.growthFlags.operations, operation.names)
+	if err := errors.Join(err1, err2); err != nil {
+		return err
+	}
+	sizes := cmp.Or(r.growthFlags.sizes, [2]int{r.size(300, minRoutes), r.size(3000, 10*minRoutes)})
+	var failed error
+	for i, shape := range shapes {
+		todo := slices.DeleteFunc(slices.Clone(ops), func(op operation) bool {
+			// Unless they are chosen, the slowest operations run once.
+			return i > 0 && len(r.growthFlags.operations) == 0 && (op.anyShape || (r.smoke && op.needsAll(shape)))
+		})
+		rows, err := r.measureShape(ctx, shape, todo, sizes)
+		if err != nil {
+			failed = errors.Join(failed, fmt.Errorf("%s: %w", shape.id(), err))
+		}
+		r.reportShape(shape, rows, sizes)
+	}
+	return failed
+}
+
+// measureShape returns a row for each side of each operation. With an error it returns those that it has.
+func (r *runner) measureShape(ctx context.Context, shape groupShape, ops []operation, sizes [2]int) (rows []growthRow, _ error) {
+	var labs [2]*lab
+	for i, size := range sizes {
+		dir, err := os.MkdirTemp("", "muster-bench-")
+		if err != nil {
+			return nil, err
+		}
+		defer func() { _ = os.RemoveAll(dir) }()
+		labs[i] = &lab{shape: shape, routes: size, dir: dir, binary: r.muster}
+		defer labs[i].stop()
+	}
+	if err := both(labs, func(l *lab) error { return l.start(ctx) }); err != nil {
+		return nil, err
+	}
+	for _, op := range ops {
+		warmUps, samples := 1, min(r.size(r.samples, min(r.samples, 2)), minRoutes/2-2) // the first run builds the indexes
+		if op.needsAll(shape) {
+			warmUps, samples = 0, (samples+2)/3
+		}
+		var used [2][]usages
+		for run := range warmUps + samples {
+			for i, l := range labs {
+				got, err := l.measure(ctx, op, 1+run)
 				if err != nil {
-					return fmt.Errorf("%s: %w", op.name, err)
+					return rows, fmt.Errorf("%s with %d routes: %w", op.id, l.routes, err)
 				}
-				costs[i] = append(costs[i], [2]reply{atServer, atClient})
+				if run >= warmUps {
+					used[i] = append(used[i], got)
+				}
 			}
 		}
-		r.reportGrowth(op.name+layout.name, 0, sizes, costs)
-		if strings.HasPrefix(op.name, "`muster") {
-			r.reportGrowth(op.name+layout.name+": the command", 1, sizes, costs)
+		for _, side := range op.sides() {
+			rows = append(rows, growthRow{op, side, op.needsAll(shape), [2]usage{typical(used[0], side), typical(used[1], side)}})
 		}
 	}
-	return nil
-}
-
-// costs has what the server and the client used for each run of an operation.
-type costs [][2]reply
-
-func (c costs) median(side int, of func(reply) float64) float64 {
-	values := make([]float64, len(c))
-	for i, both := range c {
-		values[i] = of(both[side])
-	}
-	return median(values)
-}
-
-func (r *runner) reportGrowth(what string, side int, sizes [2]int, of [2]costs) {
-	cpu := func(p reply) float64 { return p.CPU * 1e3 }
-	for i, size := range sizes {
-		r.report.set("growth", what, fmt.Sprintf("CPU, %d services", size), "ms", []float64{of[i].median(side, cpu)})
-	}
-	for _, m := range []struct {
-		name string
-		of   func(reply) float64
-	}{
-		{"CPU", cpu},
-		{"Allocations", func(p reply) float64 { return float64(p.Count) }},
-		{"Allocated bytes", func(p reply) float64 { return float64(p.Bytes) }},
-	} {
-		ratio := of[1].median(side, m.of) / of[0].median(side, m.of)
-		r.report.text("growth", what, m.name+", ratio", fmt.Sprintf("%.2f", ratio))
-		if m.name != "CPU" {
-			r.report.gate("growth", what+", "+m.name, ratio, maxCountGrowth)
-		} else if !r.smoke {
-			r.report.gate("growth", what+", CPU", ratio, maxCPUGrowth)
-		}
-	}
-}
-
-// allocated returns the CPU time of this process, and the number and bytes of its allocations.
-func allocated() reply {
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return reply{CPU: cpuSeconds(), Count: int64(m.Mallocs), Bytes: int64(m.TotalAlloc)}
-}
-
-// allocatedAtRest is allocated once the work that follows a response, such as publishing, has ended.
-func allocatedAtRest() reply {
-	for before := allocated(); ; {
-		time.Sleep(2 * time.Millisecond)
-		now := allocated()
-		if now.Count-before.Count < 5 {
-			return now
-		}
-		before = now
-	}
-}
-
-// measure returns what the server and this process use for f.
-func measure(server *child, f func() error) (atServer, here reply, err error) {
-	since := func(before, after reply) reply {
-		return reply{CPU: after.CPU - before.CPU, Count: after.Count - before.Count, Bytes: after.Bytes - before.Bytes}
-	}
-	serverBefore, err := server.call(request{Do: "allocated"})
-	if err != nil {
-		return atServer, here, err
-	}
-	before := allocated()
-	err = f()
-	here = since(before, allocated())
-	serverAfter, failed := server.call(request{Do: "allocated"})
-	return since(serverBefore, serverAfter), here, errors.Join(err, failed)
-}
-
-// user works on one group.
-type user struct {
-	api              musterv1.AdminServiceClient
-	addr, dir, group string
-	services         int
-	layout           layout
-	certs            *certificates
-	// n differs for each run of an operation. It selects a service, and makes a write a change.
-	n int
-	// token is that of a page near the end of the routes.
-	token string
-}
-
-// muster runs a command in this process, so that the start of the program does not hide its cost.
-func (u *user) muster(ctx context.Context, stdin string, args ...string) error {
-	env := map[string]string{
-		"MUSTER_ADDR": u.addr, "MUSTER_API_KEY": benchKey, "XDG_CONFIG_HOME": u.dir, "TMPDIR": u.dir,
-		"EDITOR": fmt.Sprintf(`sed -i 's/\(desc[a-z]*\): .*/\1: edit %d/'`, u.n),
-	}
-	var out bytes.Buffer
-	code := cli.Run(ctx, append(args, "-g", u.group), cli.Env{
-		Stdin: strings.NewReader(stdin), Stdout: &out, Stderr: &out, Now: time.Now,
-		LookupEnv: func(name string) (string, bool) { return env[name], env[name] != "" },
-	})
-	if code != 0 || strings.Contains(out.String(), "Nothing was changed") {
-		return fmt.Errorf("exit code %d: %s", code, &out)
-	}
-	return nil
-}
-
-// http calls the admin port. GROUP in the path stands for the group.
-func (u *user) http(ctx context.Context, method, path, body string) error {
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+u.addr+strings.Replace(path, "GROUP", u.group, 1), strings.NewReader(body))
-	if err != nil {
-		return err
-	}
-	req.Header = http.Header{"X-Api-Key": {benchKey}, "Content-Type": {"application/json"}, "User-Agent": {"bench"}}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	if err == nil && resp.StatusCode >= http.StatusMultipleChoices {
-		err = fmt.Errorf("%s: %s", resp.Status, text)
-	}
-	return err
+	return rows, nil
 }

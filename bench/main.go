@@ -44,6 +44,8 @@ func run(args []string) int {
 		err = commitArmProcess(ctx, args[1:])
 	case "node":
 		err = nodeProcess(ctx, args[1:])
+	case "daemon":
+		err = daemonProcess(ctx, args[1:])
 	case "read":
 		err = readPlain(args[len(args)-1])
 	case "planes":
@@ -72,8 +74,10 @@ func runCommand(ctx context.Context, args []string) error {
 	nginx := fs.String("nginx", "", "an nginx binary, for proxies and requests; without it proxies leaves nginx out")
 	caddy := fs.String("caddy", "", "a Caddy binary, for proxies; without it Caddy is left out")
 	consul := fs.String("consul", "", "a Consul binary, for discovery")
-	muster := fs.String("muster", "", "a muster binary, for B17, plugins and routes; without it B17 is left out")
+	muster := fs.String("muster", "", "a muster binary, for B17, plugins, routes and growth; without it B17 is left out")
 	tlsModes := fs.String("tls", "plain", "plain, mtls or both")
+	var growth growthFlags
+	growth.add(fs)
 	if err := fs.Parse(args); err != nil {
 		return err
 	}
@@ -93,7 +97,7 @@ func runCommand(ctx context.Context, args []string) error {
 	for _, mode := range []struct{ name, suffix string }{{"plain", ""}, {"mtls", " (mutual TLS)"}} {
 		if *tlsModes == "both" || *tlsModes == mode.name {
 			rep.suffix = mode.suffix
-			r := &runner{smoke: *smoke, tls: mode.name == "mtls", samples: *samples, envoy: *envoy, muster: *muster, nginx: *nginx, caddy: *caddy, consul: *consul, report: rep}
+			r := &runner{smoke: *smoke, tls: mode.name == "mtls", samples: *samples, envoy: *envoy, muster: *muster, nginx: *nginx, caddy: *caddy, consul: *consul, report: rep, growthFlags: growth}
 			all = errors.Join(all, r.run(ctx, names))
 		}
 	}

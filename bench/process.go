@@ -63,9 +63,14 @@ type child struct {
 	out *bufio.Scanner
 }
 
+// spawn runs this program.
 func spawn(ctx context.Context, args ...string) (*child, error) {
 	cmd := exec.CommandContext(ctx, os.Args[0], args...)
 	cmd.Stderr = os.Stderr
+	return startChild(cmd)
+}
+
+func startChild(cmd *exec.Cmd) (*child, error) {
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err

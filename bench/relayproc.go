@@ -174,8 +174,6 @@ func processState(r request) (reply, error) {
 	switch r.Do {
 	case "cpu":
 		return reply{CPU: cpuSeconds()}, nil
-	case "allocated":
-		return allocatedAtRest(), nil
 	case "usage":
 		runtime.GC()
 		debug.FreeOSMemory()

@@ -21,6 +21,8 @@ type runner struct {
 	caddy   string
 	consul  string // a binary, for discovery
 	report  *report
+
+	growthFlags growthFlags
 }
 
 // sizes returns the full size or, for a smoke run, the small one.
