@@ -109,9 +109,13 @@ func hasParameter(route *musterv1.Route) bool {
 	return slices.ContainsFunc(route.GetUris(), func(uri string) bool { return strings.ContainsAny(uri, ":%") })
 }
 
-// Places returns a text for each host and path of a route. service may be nil.
+// anyHost stands for the host in the places by which routes are found on all hosts.
+const anyHost = "\x01"
+
+// Places returns a text for each host and path of a route, and one for each path alone. service may be nil.
 func Places(route *musterv1.Route, service *musterv1.Service) (places []string) {
 	for _, p := range patternsOf(route, service) {
+		places = append(places, anyHost+"\x00"+p.start+"\x00")
 		for _, host := range firstOf(route.GetHosts(), service.GetHosts()) {
 			places = append(places, canonicalHost(host)+"\x00"+p.start+"\x00")
 		}
@@ -119,31 +123,61 @@ func Places(route *musterv1.Route, service *musterv1.Service) (places []string) 
 	return places
 }
 
-// Reach collects prefixes of [Places]. For the added routes, [Index.TakenBy] has the same result if the index lacks
-// routes that are not leaving and have no place with one of the prefixes. The zero value is empty.
+// PlaceOfService returns a text that is equal for two forms of a service whose routes have the same [Places].
+func PlaceOfService(service *musterv1.Service) string {
+	return strings.Join(append([]string{service.GetPathPrefix()}, service.GetHosts()...), "\x00")
+}
+
+// Reach collects prefixes of [Places]. The zero value is empty.
 type Reach struct {
 	Prefixes []string
 	size     int
 }
 
-// Add adds a route. It returns false if the prefixes would take too much memory, and are incomplete.
+// Add adds the places of the routes that a route may take from: [Index.TakenBy] has the same result for it if the index lacks
+// routes that are not leaving and have no place with one of the prefixes. It returns false if the prefixes would take too much
+// memory, and are incomplete.
 func (r *Reach) Add(route *musterv1.Route, service *musterv1.Service) bool {
 	patterns, parameter := patternsOf(route, service), hasParameter(route)
 	for _, host := range firstOf(route.GetHosts(), service.GetHosts()) {
 		for i, wider := range hostAndWider(canonicalHost(host)) {
 			for _, own := range patterns {
-				below := wider + "\x00" + own.start
-				if r.size += (len(own.start) + 2) * (len(below) + 16); r.size > maxReach {
+				if !r.add(wider, own.start, !own.exact && (i > 0 || parameter || host == "*")) {
 					return false
-				}
-				for n := len(wider) + 1; n <= len(below); n++ {
-					r.Prefixes = append(r.Prefixes, below[:n]+"\x00")
-				}
-				if !own.exact && (i > 0 || parameter || host == "*") {
-					r.Prefixes = append(r.Prefixes, below)
 				}
 			}
 		}
+	}
+	return true
+}
+
+// AddTakers is Add for the other direction: the places of the routes for which [Index.TakenBy] may return a route.
+func (r *Reach) AddTakers(route *musterv1.Route, service *musterv1.Service) bool {
+	patterns := patternsOf(route, service)
+	for _, host := range firstOf(route.GetHosts(), service.GetHosts()) {
+		if host = canonicalHost(host); host == "" || host[0] == '*' {
+			host = anyHost
+		}
+		for _, own := range patterns {
+			if !r.add(host, own.start, !own.exact) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// add adds the places of a host at a start and above it, and perhaps those below.
+func (r *Reach) add(host, start string, withBelow bool) bool {
+	below := host + "\x00" + start
+	if r.size += (len(start) + 2) * (len(below) + 16); r.size > maxReach {
+		return false
+	}
+	for n := len(host) + 1; n <= len(below); n++ {
+		r.Prefixes = append(r.Prefixes, below[:n]+"\x00")
+	}
+	if withBelow {
+		r.Prefixes = append(r.Prefixes, below)
 	}
 	return true
 }

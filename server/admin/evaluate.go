@@ -40,7 +40,7 @@ func (s *Service) evaluate(ctx context.Context, tx *transaction, g *state.Group,
 		return s.runStages(ctx, tx, g, base, true)
 	}
 	if invalid, ok := errors.AsType[*invalidError](err); ok {
-		suggestIDs(invalid.violations, g.View(), tx.forward.GetCommit().GetChanges())
+		suggestIDs(invalid.violations, g.View(), s.byName(g), tx.forward.GetCommit().GetChanges())
 	}
 	return e, err
 }

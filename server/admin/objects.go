@@ -2,19 +2,23 @@ package admin
 
 import (
 	"bytes"
+	"iter"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/internal/listing"
 )
 
 // prepareObjects restores the stored secrets in objects that hold masks, and validates each
 // object by itself. It does not modify changes: a second attempt needs the masks again.
 func (s *Service) prepareObjects(g *state.Group, owner string, changes []*musterv1.Change) ([]*musterv1.Change, []*musterv1.Warning, error) {
 	stored := &storedObjects{view: g.View(), owner: owner, changes: changes}
+	stored.byLikeness = func(kind musterv1.Kind) finder { return s.byLikeness(g, kind) }
 	validator := s.validator(g.View(), changes)
 	out := slices.Clone(changes)
 	var vs []violation
@@ -76,11 +80,12 @@ func hasProblem(problems resource.Problems, p resource.Problem) bool {
 
 // storedObjects finds the stored object that a put replaces or renames.
 type storedObjects struct {
-	view state.View
+	view       state.View
+	byLikeness func(musterv1.Kind) finder
 	// owner is the one that the request names. A copy of another owner's object must not get its secrets.
 	owner   string
 	changes []*musterv1.Change
-	// alike indexes the stored objects of a kind by resource.Likeness. The value is nil
+	// alike indexes the stored objects of a kind by resource.Likeness, at least those that are like a put. The value is nil
 	// where several are alike. It is built on demand.
 	alike map[musterv1.Kind]map[string]*musterv1.Resource
 }
@@ -104,7 +109,7 @@ func (o *storedObjects) before(put *musterv1.Resource) *musterv1.Resource {
 func (o *storedObjects) index(kind musterv1.Kind) {
 	alike := map[string]*musterv1.Resource{}
 	add := func(e *state.Entry) {
-		if otherOwner(o.owner, e) != "" {
+		if e.Key.Kind != kind || otherOwner(o.owner, e) != "" {
 			return
 		}
 		r := e.Resource
@@ -118,12 +123,12 @@ func (o *storedObjects) index(kind musterv1.Kind) {
 		// All keys of a consumer are alike, so only one that this transaction deletes can
 		// have been renamed.
 		for _, c := range o.changes {
-			if e, ok := o.view.Get(resource.KeyFromProto(c.GetDelete())); ok && e.Key.Kind == kind {
+			if e, ok := o.view.Get(resource.KeyFromProto(c.GetDelete())); ok {
 				add(e)
 			}
 		}
 	} else {
-		for e := range o.view.All(kind) {
+		for e := range o.candidates(kind) {
 			add(e)
 		}
 	}
@@ -131,4 +136,18 @@ func (o *storedObjects) index(kind musterv1.Kind) {
 		o.alike = map[musterv1.Kind]map[string]*musterv1.Resource{}
 	}
 	o.alike[kind] = alike
+}
+
+// candidates yields at least the stored objects of a kind that are like one of the puts.
+func (o *storedObjects) candidates(kind musterv1.Kind) iter.Seq[*state.Entry] {
+	if len(o.changes) > plan.MaxSelected { // such a transaction does not pay for an index
+		return o.view.All(kind)
+	}
+	var terms []string
+	for _, c := range o.changes {
+		if c.GetPut() != nil && plan.Key(c).Kind == kind {
+			terms = append(terms, listing.LikenessTerm(c.GetPut()))
+		}
+	}
+	return o.byLikeness(kind)(terms)
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"iter"
 	"slices"
 
 	"github.com/musterhq/muster/internal/display"
@@ -8,6 +9,7 @@ import (
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
+	"github.com/musterhq/muster/server/internal/listing"
 )
 
 // A commit's references are ids, so that programs read back what they wrote. The CLI and the console's editor resolve names first.
@@ -33,8 +35,9 @@ func (s *Service) lookupIn(g *state.Group) display.Lookup {
 }
 
 // suggestIDs puts the id to write into the hint of each refused reference that is the name of an object, in the view or in the changes.
-func suggestIDs(violations []violation, v state.View, changes []*musterv1.Change) {
-	var index map[resource.Key][]string
+func suggestIDs(violations []violation, v state.View, byName finder, changes []*musterv1.Change) {
+	missing := map[int]resource.Key{} // by violation
+	var terms []string
 	var written map[resource.Key]*musterv1.Resource // nil for a deletion
 	for i, refused := range violations {
 		key, path := plan.Locate(refused.field, changes)
@@ -51,25 +54,29 @@ func suggestIDs(violations []violation, v state.View, changes []*musterv1.Change
 			if _, stored := v.Get(ref.To); ref.Path != path || stored || written[ref.To] != nil {
 				continue
 			}
-			if index == nil {
-				index = idsByName(v, written)
-			}
-			if ids := index[ref.To]; len(ids) > 0 {
-				violations[i].hint = display.WriteID(ids)
-			}
+			missing[i], terms = ref.To, append(terms, listing.NameTerm(ref.To.ID))
+		}
+	}
+	if len(missing) == 0 {
+		return
+	}
+	index := idsByName(byName(terms), written)
+	for i, key := range missing {
+		if ids := index[key]; len(ids) > 0 {
+			violations[i].hint = display.WriteID(ids)
 		}
 	}
 }
 
-// idsByName indexes the objects after a transaction by kind and name, also those whose display name is their id.
-func idsByName(v state.View, written map[resource.Key]*musterv1.Resource) map[resource.Key][]string {
+// idsByName indexes the written objects and some stored ones by kind and name, also those whose display name is their id.
+func idsByName(stored iter.Seq[*state.Entry], written map[resource.Key]*musterv1.Resource) map[resource.Key][]string {
 	index := map[resource.Key][]string{}
 	add := func(key resource.Key, r *musterv1.Resource) {
 		for _, name := range slices.Compact(append(display.Names(r), display.Given(r))) {
 			index[resource.Key{Kind: key.Kind, ID: name}] = append(index[resource.Key{Kind: key.Kind, ID: name}], key.ID)
 		}
 	}
-	for e := range v.Entries() {
+	for e := range stored {
 		if _, changed := written[e.Key]; !changed {
 			add(e.Key, e.Resource)
 		}

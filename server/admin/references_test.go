@@ -76,7 +76,8 @@ func TestCommit_RefusesANameWithTheIDToWrite(t *testing.T) {
 func TestSuggestIDs_CoversTheUpstreamsOfSplits(t *testing.T) {
 	changes := changesOf(t, "routes: [{id: r, uri: /, plugins: {traffic-split: {rules: [{weighted_upstreams: [{upstream_id: canary}]}]}}}]")
 	refused := []violation{{field: "changes[0].put.route.plugins.traffic-split.rules[0].weighted_upstreams[0].upstream_id"}}
-	suggestIDs(refused, history(t, "upstreams: [{name: canary, nodes: []}]").current().View(), changes)
+	h := history(t, "upstreams: [{name: canary, nodes: []}]")
+	suggestIDs(refused, h.current().View(), h.svc.byName(h.current()), changes)
 	if !strings.Contains(refused[0].hint, resource.GeneratedID("canary")) {
 		t.Errorf("got the hint %q", refused[0].hint)
 	}

@@ -50,6 +50,17 @@ func (d Difference) Near(routes []*state.Entry) iter.Seq[*state.Entry] {
 	return d.near(routes)
 }
 
+// Takers yields at least the routes of After that may take requests from some of its routes, by id.
+func (d Difference) Takers(routes []*state.Entry) iter.Seq[*state.Entry] {
+	var reach overlap.Reach
+	if d.Find == nil || slices.ContainsFunc(routes, func(e *state.Entry) bool { return !reach.AddTakers(e.Resource.GetRoute(), serviceOf(d.After, e)) }) {
+		return d.After.All(musterv1.Kind_KIND_ROUTE)
+	}
+	found := slices.DeleteFunc(slices.Collect(d.Find(reach.Prefixes)), func(e *state.Entry) bool { return e.Key.Kind != musterv1.Kind_KIND_ROUTE })
+	slices.SortFunc(found, func(a, b *state.Entry) int { return cmp.Compare(a.Key.ID, b.Key.ID) })
+	return slices.Values(found)
+}
+
 // Rerouted returns the routes of After that are new, match other requests, or have other guards or another owner than before.
 func (d Difference) Rerouted() (routes []*state.Entry) {
 	follow := func(c state.Change) bool {

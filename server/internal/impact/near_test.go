@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/overlap"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/raftstore/state"
 	"github.com/musterhq/muster/resource"
@@ -52,11 +53,38 @@ func randomChanges(random *rand.Rand, view state.View) (changes []*musterv1.Chan
 	return changes
 }
 
-func TestLostGuardsAndBypasses_AreTheSameWithALookup(t *testing.T) {
-	warningsOf := func(d impact.Difference) resource.Problems { return slices.Concat(d.LostGuards(), d.Bypasses()) }
+// takersOf returns a problem for each route among the Takers of the rerouted ones that may take their requests.
+func takersOf(d impact.Difference) (takers resource.Problems) {
+	serviceOf := func(e *state.Entry) *musterv1.Service {
+		if s, found := d.After.Get(resource.Key{Kind: musterv1.Kind_KIND_SERVICE, ID: e.Resource.GetRoute().GetServiceId()}); found {
+			return s.Resource.GetService()
+		}
+		return nil
+	}
+	var index overlap.Index
+	for _, e := range d.Rerouted() {
+		index.Add(e.Resource.GetRoute(), serviceOf(e), false)
+	}
+	for e := range d.Takers(d.Rerouted()) {
+		if len(index.TakenBy(e.Resource.GetRoute(), serviceOf(e))) > 0 {
+			takers = append(takers, resource.Problem{Object: e.Key})
+		}
+	}
+	return takers
+}
+
+func TestDifference_FindsTheSameWithALookup(t *testing.T) {
+	t.Run("lost guards", func(t *testing.T) { checkLookup(t, impact.Difference.LostGuards) })
+	t.Run("bypasses", func(t *testing.T) { checkLookup(t, impact.Difference.Bypasses) })
+	t.Run("takers", func(t *testing.T) { checkLookup(t, takersOf) })
+}
+
+// checkLookup compares a search with and without Find, over a sequence of random changes.
+func checkLookup(t *testing.T, warningsOf func(impact.Difference) resource.Problems) {
+	t.Helper()
 	st, _ := state.New().Apply(&musterv1.Command{Command: &musterv1.Command_CreateGroup{CreateGroup: &musterv1.Group{Id: "g", HistoryLimit: 6, Level: state.GroupLevel}}})
 	g, _ := st.Group("g")
-	random, lookup := rand.New(rand.NewPCG(1, 2)), &listing.Lookup{Terms: impact.Places}
+	random, lookup := rand.New(rand.NewPCG(1, 2)), &listing.Lookup{Terms: impact.Places, Inherited: overlap.PlaceOfService}
 	line, narrowed := []*state.Group{g}, 0
 	for step := range 3000 {
 		cmd := &musterv1.CommitCommand{Changes: randomChanges(random, g.View())}

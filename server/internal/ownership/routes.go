@@ -65,7 +65,7 @@ func (g *gapFinder) routeGaps() {
 		return
 	}
 	claims, restrictions := claimsOf(g.After, slices.Values(routes)), replaceableGuards(g.After, routes)
-	g.warnOfOthers(resource.Key{}, "these routes may take requests from the owner's, past their guards", g.After.All(musterv1.Kind_KIND_ROUTE), func(e *state.Entry) bool {
+	g.warnOfOthers(resource.Key{}, "these routes may take requests from the owner's, past their guards", g.Takers(routes), func(e *state.Entry) bool {
 		capture, _ := claims.CaptureBy(routeOf(g.After, e))
 		return len(capture.Avoided) > 0
 	})
