@@ -81,7 +81,7 @@ func MatchRequest(cfg routing.Config, req routing.Request) (routing.Match, error
 }
 
 // tracedMark returns the mark of the request's route.
-func (x *exchange) tracedMark(hosts iter.Seq2[string, []byte]) slashesMark {
+func (x *exchange) tracedMark(hosts func(string) iter.Seq2[string, []byte]) slashesMark {
 	_, vhost, err := findVirtualHost(hosts, x.vhostKey())
 	if err != nil {
 		return slashesMark{}
@@ -149,11 +149,11 @@ func tracedExchange(g *Gateway, l *listenerConfig, req routing.Request) *exchang
 }
 
 // findVirtualHost returns the name and encoding of the virtual host for a key; nil if there is none. It decodes
-// only domains, and indexes only those that could match, because a group may have thousands.
-func findVirtualHost(all iter.Seq2[string, []byte], key string) (string, []byte, error) {
+// only domains, and indexes only those that could match, because a group may have thousands of raw ones.
+func findVirtualHost(candidates func(string) iter.Seq2[string, []byte], key string) (string, []byte, error) {
 	const domainsField = 2
 	bodies, txn := map[*virtualHost][]byte{}, newDomains().txn()
-	for name, body := range all {
+	for name, body := range candidates(key) {
 		var domains []string
 		for rest := body; len(rest) > 0; {
 			number, _, size := protowire.ConsumeField(rest)

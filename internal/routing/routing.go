@@ -13,8 +13,9 @@ type Matcher func(Config, Request) (Match, error)
 // Config holds the encoded xDS resources that decide a request's route.
 type Config struct {
 	Listener, RouteConfiguration []byte
-	// VirtualHosts yields those of the route configuration, by name.
-	VirtualHosts iter.Seq2[string, []byte]
+	// VirtualHosts yields by name at least those that may take a route key, which is a host and a path in lower case.
+	// They may lack routes that match no request with that key.
+	VirtualHosts func(key string) iter.Seq2[string, []byte]
 }
 
 // Match is the result of a Matcher.

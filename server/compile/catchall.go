@@ -146,7 +146,7 @@ func (t tree) undividedHost(common commonRoutes) Resource {
 	return openHost(CatchAll, common, places, "*")
 }
 
-// openHost builds a virtual host from consecutive placements of tree.catchAll.
+// openHost builds a virtual host from placements in the order of tree.catchAll.
 func openHost(name string, common commonRoutes, places []*placement, domains ...string) Resource {
 	var size int
 	for _, p := range places {
@@ -178,20 +178,6 @@ func (c *Compiled) catchAllParts() (parts []*Resource) {
 		return false
 	})
 	return parts
-}
-
-// undividedCatchAll returns the catch-all as one resource, in which an origin may be repeated.
-func (c *Compiled) undividedCatchAll() *Resource {
-	head := c.effective(catchAllKey())
-	if head == nil || head.parts == 0 {
-		return head
-	}
-	start, _, _ := wire.CutSeal(head.Body)
-	whole := &Resource{Key: head.Key, View: head.View, Body: slices.Grow(start, head.parts)}
-	for _, part := range c.catchAllParts() {
-		whole.Body, whole.Origins = append(whole.Body, part.Body...), append(whole.Origins, part.Origins...)
-	}
-	return whole
 }
 
 // CatchAllSize returns the bytes of the undivided catch-all. c may be nil.

@@ -23,9 +23,8 @@ type hostComparison struct {
 	written []*placement
 
 	steps int
-	// guarded has the results of guardedBelow, and wildcards all nodes of wildcard hosts by path.
-	guarded   map[place][]*placement
-	wildcards map[string][]*node
+	// guarded has the results of guardedBelow.
+	guarded map[place][]*placement
 }
 
 func (c *hostComparison) compare(finder *overlap.Finder) {
@@ -46,7 +45,7 @@ func (c *hostComparison) compare(finder *overlap.Finder) {
 				}
 			}
 		}
-		if !isExact(p.tier) && (c.tree.exact.Len() > 0 || c.hasWildcards()) && c.entry(p).Guarded() {
+		if !isExact(p.tier) && c.tree.exact.Len()+c.tree.wildcards.Len() > 0 && c.entry(p).Guarded() {
 			for _, l := range c.narrowerTiers(p) {
 				c.compareAt(l, p, finder)
 			}
@@ -93,17 +92,6 @@ func (c *hostComparison) guardedBelow(at place) []*placement {
 	return found
 }
 
-func (c *hostComparison) hasWildcards() bool {
-	if c.wildcards == nil {
-		c.wildcards = map[string][]*node{}
-		c.tree.open.Root().WalkPrefix([]byte("*"), func(_ []byte, n *node) bool {
-			c.wildcards[n.path] = append(c.wildcards[n.path], n)
-			return false
-		})
-	}
-	return len(c.wildcards) > 0
-}
-
 // narrowerTiers lists the tiers that come before that of a placement, and have routes at or above its node.
 func (c *hostComparison) narrowerTiers(p *placement) (tiers []tier) {
 	add := func(_ []byte, n *node) bool {
@@ -114,12 +102,9 @@ func (c *hostComparison) narrowerTiers(p *placement) (tiers []tier) {
 		return c.steps > maxHostSteps
 	}
 	for _, path := range ancestors(p.node()) {
-		c.tree.byPath.Root().WalkPrefix([]byte(path+"\x00"+reversed(strings.TrimPrefix(p.tier, "*"))), add)
-		if c.hasWildcards() {
-			for _, n := range c.wildcards[path] {
-				add(nil, n)
-			}
-		}
+		prefix := pathKey(strings.TrimPrefix(p.tier, "*"), path)
+		c.tree.byPath.Root().WalkPrefix(prefix, add)
+		c.tree.wildcards.Root().WalkPrefix(prefix, add)
 	}
 	slices.Sort(tiers)
 	return slices.Compact(tiers)

@@ -37,9 +37,11 @@ func (t *txn) updateSlashes() {
 }
 
 // notFound returns the encoded route that ends virtual hosts.
-func (t *txn) notFound() []byte {
-	if !t.keepsSlashes {
-		return t.from.fixed.notFound
+func (t *txn) notFound() []byte { return t.from.fixed.notFoundWith(t.keepsSlashes) }
+
+func (f *fixed) notFoundWith(keepsSlashes bool) []byte {
+	if !keepsSlashes {
+		return f.notFound
 	}
 	route := notFoundRoute()
 	setSlashesMark(route, map[string]string{wire.GuardsKey: markNotFound})

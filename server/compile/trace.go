@@ -37,7 +37,7 @@ type requestTrace struct {
 	req   routing.Request
 	match routing.Match
 	out   *musterv1.TraceRequestResponse
-	// catchAll is the undivided form.
+	// catchAll is the part of the catch-all that the matcher has got last.
 	catchAll *Resource
 	// preflighted is set once a cors plugin has responded.
 	preflighted bool
@@ -58,7 +58,6 @@ func (c *Compiled) Trace(v state.View, req routing.Request, matcher routing.Matc
 	if routes == nil {
 		return nil, errors.New("the group has no route configuration")
 	}
-	t.catchAll = c.undividedCatchAll()
 	if t.match, err = matcher(routing.Config{Listener: listener.Body, RouteConfiguration: routes.Body, VirtualHosts: t.virtualHosts}, req); err != nil {
 		return nil, err
 	}
@@ -181,24 +180,6 @@ func (c *Compiled) rawListenerOn(port uint16) (found *Resource) {
 	return found
 }
 
-// virtualHosts yields those of the route configuration, raw ones last.
-func (t *requestTrace) virtualHosts(yield func(string, []byte) bool) {
-	prefix, stopped := outKey(Key{wire.VirtualHostType, RouteConfig + "/"}), false
-	visit := func(_ []byte, r *Resource) bool {
-		stopped = stopped || (!r.isPart() && !yield(r.Name, t.undivided(r).Body))
-		return stopped
-	}
-	t.Compiled.out.Root().WalkPrefix(prefix, visit)
-	t.raw.Root().WalkPrefix(prefix, visit)
-}
-
-func (t *requestTrace) undivided(host *Resource) *Resource {
-	if host.Name == CatchAll {
-		return t.catchAll
-	}
-	return host
-}
-
 // routed explains a request that reaches the routes.
 func (t *requestTrace) routed() error {
 	if len(t.match.Routes) == 0 {
@@ -206,7 +187,7 @@ func (t *requestTrace) routed() error {
 		return nil
 	}
 	first := t.match.Routes[0]
-	vhost := t.undivided(t.effective(Key{wire.VirtualHostType, t.match.VirtualHost}))
+	vhost := t.virtualHost(t.match.VirtualHost)
 	var service *musterv1.Service
 	var route *musterv1.Route
 	raw := len(vhost.Origins) > 0 && vhost.Origins[0].Kind == musterv1.Kind_KIND_XDS_RESOURCE

@@ -17,12 +17,14 @@ type tree struct {
 	exact, byPath *radix.Tree[*node]
 	// open holds the nodes of wildcard hosts and of none by tier and path.
 	open *radix.Tree[*node]
+	// wildcards holds the nodes of wildcard hosts as byPath holds those of exact ones.
+	wildcards *radix.Tree[*node]
 	// catchAll holds every placement of open in the order of the catch-all.
 	catchAll *radix.Tree[*placement]
 }
 
 func newTree() tree {
-	return tree{radix.New[*node](), radix.New[*node](), radix.New[*node](), radix.New[*placement]()}
+	return tree{radix.New[*node](), radix.New[*node](), radix.New[*node](), radix.New[*node](), radix.New[*placement]()}
 }
 
 func exactKey(host, path string) []byte { return []byte(reversed(host) + "\x00" + path) }
@@ -73,19 +75,16 @@ func (t *treeTxn) commit() (after tree, dirty map[place]struct{}, edited [][]byt
 	if len(t.edits) == 0 {
 		return t.tree, nil, nil
 	}
-	exact, byPath, open, all := t.exact.Txn(), t.byPath.Txn(), t.open.Txn(), t.tree.catchAll.Txn()
+	exact, byPath, open, wildcards, all := t.exact.Txn(), t.byPath.Txn(), t.open.Txn(), t.wildcards.Txn(), t.tree.catchAll.Txn()
 	for _, at := range slices.SortedFunc(maps.Keys(t.edits), comparePlaces) {
 		edits := t.edits[at]
 		if isExact(at.tier) {
-			n := change(exact, exactKey(at.tier, at.path), at, edits)
-			if n == nil {
-				byPath.Delete(pathKey(at.tier, at.path))
-			} else {
-				byPath.Insert(pathKey(at.tier, at.path), n)
-			}
+			setByPath(byPath, at, change(exact, exactKey(at.tier, at.path), at, edits))
 			continue
 		}
-		change(open, openKey(at.tier, at.path), at, edits)
+		if n := change(open, openKey(at.tier, at.path), at, edits); at.tier != "" {
+			setByPath(wildcards, at, n)
+		}
 		for order, p := range edits {
 			key := openOrder(at.tier, order)
 			if p == nil {
@@ -96,8 +95,17 @@ func (t *treeTxn) commit() (after tree, dirty map[place]struct{}, edited [][]byt
 			edited = append(edited, key)
 		}
 	}
-	after = tree{exact.Commit(), byPath.Commit(), open.Commit(), all.Commit()}
+	after = tree{exact.Commit(), byPath.Commit(), open.Commit(), wildcards.Commit(), all.Commit()}
 	return after, t.reach(after), edited
+}
+
+// setByPath stores a node, or removes it if n is nil.
+func setByPath(txn *radix.Txn[*node], at place, n *node) {
+	if n == nil {
+		txn.Delete(pathKey(at.tier, at.path))
+	} else {
+		txn.Insert(pathKey(at.tier, at.path), n)
+	}
 }
 
 // change edits one node and returns it, nil when nothing is left of it.
