@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 )
 
@@ -32,8 +33,8 @@ type operation struct {
 	prepare, step step
 	// refusal is a part of the error with which the step must fail; empty if it must succeed.
 	refusal string
-	// allOfService is set if the step changes every route of its service.
-	allOfService bool
+	// allIn has the groupings in which a write concerns every route.
+	allIn []grouping
 	// anyShape is set if the step does not read the group.
 	anyShape bool
 	// only replaces the sides that follow from the class.
@@ -52,7 +53,7 @@ func (op operation) names() []string { return []string{op.id, string(op.class)} 
 
 // needsAll reports whether the work must grow with the group.
 func (op operation) needsAll(shape groupShape) bool {
-	return op.class == wholeClass || (op.allOfService && shape.grouping == largeService)
+	return op.class == wholeClass || slices.Contains(op.allIn, shape.grouping)
 }
 
 // sides returns those that are reported.
@@ -111,27 +112,37 @@ func moveRoute() step {
 	return httpCall(http.MethodPatch, "routes/r0", `{"uris": ["$prefix/a$next/*"]}`)
 }
 
+// moveNode replaces the nodes of the first pair by a new one. Before another step, it shows whether an index reads their routes again.
+func moveNode() step { return httpCall(http.MethodPatch, "$nodes", `{"127.0.0.2:$next": 1}`) }
+
 func writeOperations() []operation {
 	const (
 		rewrite = `"plugins": {"proxy-rewrite": {"uri": "/v$next"}}`
 		guard   = `"plugins": {"ip-restriction": {"blacklist": ["10.1.0.#"]}}`
 		nodes   = `"nodes": {"127.0.0.2:#": 1}`
 	)
+	ban := func(address string) step {
+		return httpCall(http.MethodPut, "global_rules/ban", `{"plugins": {"ip-restriction": {"blacklist": ["`+address+`"]}}}`)
+	}
 	return []operation{
 		{id: "route", name: "PATCH of a route's path", step: moveRoute()},
 		{id: "put", name: "PUT of a guarded route", step: httpCall(http.MethodPut, "routes/put#", `{$place, "uri": "$prefix/put#/*", `+guard+`}`)},
 		{id: "apply", name: "`muster apply` of a route", step: command("apply -f -", `routes: [{id: new#, $place, uri: $prefix/new#, `+rewrite+`}]`)},
 		{id: "selector", name: "`muster apply --selector`", step: command("apply -f - --selector team=a", `routes: [{id: team#, $place, uri: $prefix/team#}]`)},
 		{id: "edit", name: "`muster edit` of a route", step: command("edit route/guarded-0")},
-		{id: "delete", name: "`muster delete` of a guarded route, by name", step: command("delete route/guarded-# --yes")},
+		{id: "delete", name: "`muster delete` of a guarded route, by name", prepare: moveNode(), step: command("delete route/guarded-# --yes")},
 		{id: "revert", name: "`muster revert` of a route", prepare: moveRoute(), step: command("revert r$revision --yes")},
 		{
 			id: "rollback", name: "`muster rollback` of a route", prepare: moveRoute(), step: command("rollback --to r$previous --yes"),
 			baseline: baseline{"revert", serverSide, 5},
 		},
-		{id: "node", name: "A node", step: httpCall(http.MethodPatch, "$nodes", `{"127.0.0.2:#": 1}`)},
+		{id: "node", name: "A moved node", step: moveNode()},
+		{
+			id: "scale", name: "A second node", prepare: moveNode(), step: httpCall(http.MethodPatch, "$nodes", `{"127.0.0.2:1": 1, "127.0.0.3:1": 1}`),
+			allIn: []grouping{largeService, sharedUpstream},
+		},
 		{id: "label", name: "A label beside the nodes", step: httpCall(http.MethodPatch, "$holder", `{"labels": {"release": "v#"}}`)},
-		{id: "plugin", name: "A service's plugin", step: httpCall(http.MethodPatch, "services/s0", `{`+rewrite+`}`), allOfService: true},
+		{id: "plugin", name: "A service's plugin", step: httpCall(http.MethodPatch, "services/s0", `{`+rewrite+`}`), allIn: []grouping{largeService}},
 		{
 			id: "service", name: "A service's new host", step: httpCall(http.MethodPatch, "services/other", `{"hosts": ["h#.example.com"]}`),
 			prepare: command("apply -f -", `services: [{id: other, hosts: [other.example.com], upstream: {`+nodes+`}, routes: [{id: other, uri: /other/*}]}]`),
@@ -140,7 +151,11 @@ func writeOperations() []operation {
 		{id: "consumer", name: "PUT of a consumer", step: httpCall(http.MethodPut, "consumers/c0", `{"username": "c0", "plugins": {"key-auth": {"key": "new-#"}}}`)},
 		{id: "certificate", name: "PUT of a certificate", step: httpCall(http.MethodPut, "ssls/c0", "$ssl"), prepare: step{run: newCertificate}},
 		{id: "hostless", name: "PUT of a route without hosts", step: httpCall(http.MethodPut, "routes/any", `{"uri": "/any#", "upstream_id": "u0", `+rewrite+`}`)},
-		{id: "rule", name: "PUT of a global rule", step: httpCall(http.MethodPut, "global_rules/ban", `{`+guard+`}`)},
+		{id: "rule", name: "PUT of a global rule", step: httpCall(http.MethodPut, "global_rules/id", `{"plugins": {"request-id": {"header_name": "x-#"}}}`)},
+		{
+			id: "ban", name: "PUT of a global guard", prepare: ban("10.2.0.#"), step: ban("10.3.0.#"),
+			allIn: []grouping{smallServices, largeService, sharedUpstream},
+		},
 		{
 			id: "owner", name: "`muster apply --owner` of a guarded route",
 			step: command("apply -f - --owner shop", `routes: [{id: owned#, $hosts uri: $prefix/owned#/*, upstream: {`+nodes+`}, `+guard+`}]`),
@@ -166,6 +181,7 @@ func readOperations() []operation {
 		{id: "wait", name: "`muster wait`", step: command("wait")},
 		{id: "dp", name: "`muster dp status`", step: command("dp status")},
 		{id: "dp-show", name: "`muster dp show`", step: command("dp show " + labGateway)},
+		{id: "upstreams", name: "`muster upstream status`", step: command("upstream status")},
 		{id: "group", name: "`muster group get`", step: command("group get " + labGroup)},
 		{id: "audit", name: "`muster audit --limit 1`", step: command("audit --limit 1")},
 	}
@@ -202,7 +218,8 @@ func wholeOperations() []operation {
 		{id: "search", name: "`muster get --search`", step: command("get routes --search guarded-10")},
 		{id: "dump", name: "`muster dump`", step: command("dump")},
 		{id: "diff-all", name: "`muster diff` of the group", step: command("diff --delete --exit-zero $file")},
-		{id: "upstreams", name: "`muster upstream status`", step: command("upstream status")},
+		{id: "sync", name: "`muster sync` without a change", step: command("sync --yes $file")},
+		{id: "trace-miss", name: "`muster trace` without a match", step: command("trace $url/missing")},
 		{id: "doctor", name: "`muster doctor`", step: command("doctor")},
 		{id: "compile", name: "A first compilation", step: step{run: compileAgain}, only: []side{serverSide, elapsedSide}},
 		{id: "errors", name: "`muster lint` of errors on many lines", step: lint(",\n"), refusal: "team", anyShape: true, only: []side{clientSide}},

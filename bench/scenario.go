@@ -524,7 +524,9 @@ func (r *runner) run(ctx context.Context, only []string) error {
 			continue
 		}
 		named := slices.ContainsFunc(s.names, func(n string) bool { return slices.Contains(only, n) })
-		if !named && (len(only) > 0 || slices.Contains(namedOnly, s.names[0])) {
+		// The full growth has its own target, because a binary for the others would keep it from counting allocations.
+		byDefault := !slices.Contains(namedOnly, s.names[0]) && (s.names[0] != "growth" || (r.smoke && r.muster == ""))
+		if !named && (len(only) > 0 || !byDefault) {
 			continue
 		}
 		if err := s.run(ctx); err != nil {

@@ -30,6 +30,10 @@ bench-rollout-cost: ## Measure a rollout to 10,000 simulated data planes beside 
 bench-pages: build ## Measure what the console's pages cost the server with 10,000 services, and write it into bench/README.md.
 	$(GO) -C bench run . run -only pages -muster $(CURDIR)/bin/muster -out $(CURDIR)/bench/README.md
 
+.PHONY: bench-growth
+bench-growth: ## Measure each small write and read in twelve shapes of group at two sizes, and write the worst into bench/README.md.
+	$(GO) -C bench run . run -only growth -samples 5 -out $(CURDIR)/bench/README.md
+
 .PHONY: bench-pairs
 bench-pairs: ## Measure a write and an idle minute with two sizes at ten times, which takes 6 GB, and write it into bench/README.md.
 	$(GO) -C bench run . run -only pairs -out $(CURDIR)/bench/README.md
