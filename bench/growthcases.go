@@ -180,8 +180,6 @@ func readOperations() []operation {
 		{id: "trace-file", name: "`muster trace` with a route", step: command("trace -f - $url/absent#", route)},
 		{id: "wait", name: "`muster wait`", step: command("wait")},
 		{id: "dp", name: "`muster dp status`", step: command("dp status")},
-		{id: "dp-show", name: "`muster dp show`", step: command("dp show " + labGateway)},
-		{id: "upstreams", name: "`muster upstream status`", step: command("upstream status")},
 		{id: "group", name: "`muster group get`", step: command("group get " + labGroup)},
 		{id: "audit", name: "`muster audit --limit 1`", step: command("audit --limit 1")},
 	}
@@ -220,6 +218,8 @@ func wholeOperations() []operation {
 		{id: "diff-all", name: "`muster diff` of the group", step: command("diff --delete --exit-zero $file")},
 		{id: "sync", name: "`muster sync` without a change", step: command("sync --yes $file")},
 		{id: "trace-miss", name: "`muster trace` without a match", step: command("trace $url/missing")},
+		{id: "dp-show", name: "`muster dp show`", step: command("dp show " + labGateway)},
+		{id: "upstreams", name: "`muster upstream status`", step: command("upstream status")},
 		{id: "doctor", name: "`muster doctor`", step: command("doctor")},
 		{id: "compile", name: "A first compilation", step: step{run: compileAgain}, only: []side{serverSide, elapsedSide}},
 		{id: "errors", name: "`muster lint` of errors on many lines", step: lint(",\n"), refusal: "team", anyShape: true, only: []side{clientSide}},

@@ -153,12 +153,12 @@ func compareConfiguration(g *state.Group, resp *musterv1.GetDataPlaneResponse) {
 // renewedSince returns the first objects with secrets that are newer than a revision, but have the same content. The
 // history does not record the changes of secrets.
 func renewedSince(revision uint64, then, now state.View) (keys []*musterv1.ResourceKey) {
-	for e := range now.Entries() {
-		if e.Revision <= revision || len(keys) == maxShownChanges {
+	for c := range state.Differences(then, now) {
+		e := c.After
+		if e == nil || e.Revision <= revision || len(keys) == maxShownChanges {
 			continue
 		}
-		before, _ := then.Get(e.Key)
-		if (state.Change{Before: before, After: e}).Result() == musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED && len(resource.SecretRefs(e.Resource)) > 0 {
+		if c.Result() == musterv1.ChangeResult_CHANGE_RESULT_UNCHANGED && len(resource.SecretRefs(e.Resource)) > 0 {
 			keys = append(keys, display.Key(e.Resource))
 		}
 	}
