@@ -13,6 +13,7 @@
 //	go run . run -smoke         # small sizes, gates on ratios, for CI
 //	go run . run -only B16 -envoy PATH
 //	go run . run -only proxies -nginx PATH -caddy PATH -envoy PATH
+//	go run . run -only growth -matrix -shapes nohost -ops write -sizes 200,2000
 //	go run . run -only tree     # up to 100,000 data planes below ten relays
 //
 // B8, B9 and B15 measure clusters: commits against bare hashicorp/raft and etcd, from
