@@ -69,7 +69,11 @@ func chosen[T any](items []T, wanted []string, namesOf func(T) []string) ([]T, e
 // growth measures each operation in a small and a large group of each shape. A shape that fails does not end the run,
 // because an older binary may refuse its size.
 func (r *runner) growth(ctx context.Context) error {
-	shapes, err1 := chosen(groupShapes(), r.growthFlags.shapes, groupShape.names)
+	wanted := r.growthFlags.shapes
+	if r.smoke && wanted == nil {
+		wanted = smokeShapes()
+	}
+	shapes, err1 := chosen(groupShapes(), wanted, groupShape.names)
 	ops, err2 := chosen(operations(), r.growthFlags.operations, operation.names)
 	if err := errors.Join(err1, err2); err != nil {
 		return err
@@ -78,7 +82,7 @@ func (r *runner) growth(ctx context.Context) error {
 	var failed error
 	for i, shape := range shapes {
 		todo := slices.DeleteFunc(slices.Clone(ops), func(op operation) bool {
-			// Unless they are chosen, the slowest operations run once.
+			// Unless they are chosen, some slow operations run only in the first shape.
 			return i > 0 && len(r.growthFlags.operations) == 0 && (op.anyShape || (r.smoke && op.needsAll(shape)))
 		})
 		rows, err := r.measureShape(ctx, shape, todo, sizes)

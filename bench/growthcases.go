@@ -248,7 +248,7 @@ func repeated(text string, n int, separator string) string {
 func (l *lab) expand(text string) string {
 	holder, nodes := l.shape.nodeHolder()
 	ofService, ofRoute := l.shape.hostsFields(0)
-	prefix := numbered(l.shape.hosting.prefix, 0)
+	prefix := l.shape.hosting.prefix(0)
 	return strings.NewReplacer(
 		"#", fmt.Sprint(l.run),
 		"$previous", fmt.Sprint(l.revision-1), "$revision", fmt.Sprint(l.revision), "$next", fmt.Sprint(l.revision+1),

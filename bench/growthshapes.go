@@ -11,7 +11,20 @@ import (
 type hosting struct {
 	id string
 	// host is empty for none. requestHost matches it.
-	host, requestHost, prefix string
+	host, requestHost string
+	byPath            bool
+}
+
+// prefix returns the start of a pair's paths. They sort from both ends inwards, so the first pairs have the same neighbours at
+// every size. Otherwise a ratio would compare two parts of the catch-all, whose lengths are random.
+func (h hosting) prefix(pair int) string {
+	if !h.byPath {
+		return ""
+	}
+	if pair%2 == 1 {
+		pair = 999999 - pair
+	}
+	return fmt.Sprintf("/s%06d", pair)
 }
 
 // grouping is how routes belong to services and upstreams.
@@ -32,16 +45,21 @@ type groupShape struct {
 
 func groupShapes() (shapes []groupShape) {
 	for _, h := range []hosting{
-		{"hosts", "s#.example.com", "s#.example.com", ""},
-		{"onehost", gatewayHost, gatewayHost, "/s#"},
-		{"wildcard", "*.example.com", "www.example.com", "/s#"},
-		{"nohost", "", "www.example.com", "/s#"},
+		{"hosts", "s#.example.com", "s#.example.com", false},
+		{"onehost", gatewayHost, gatewayHost, true},
+		{"wildcard", "*.example.com", "www.example.com", true},
+		{"nohost", "", "www.example.com", true},
 	} {
 		for _, g := range []grouping{smallServices, largeService, sharedUpstream} {
 			shapes = append(shapes, groupShape{h, g})
 		}
 	}
 	return shapes
+}
+
+// smokeShapes have each hosting and each grouping.
+func smokeShapes() []string {
+	return []string{"hosts/small", "onehost/large", "wildcard/shared", "nohost/small"}
 }
 
 func (s groupShape) id() string      { return s.hosting.id + "/" + string(s.grouping) }
@@ -92,7 +110,7 @@ func (s groupShape) file(size int) string {
 		if hosts, _ := s.hostsFields(i); i == 0 || s.grouping != largeService {
 			services = append(services, fmt.Sprintf(`{"id": %q, %s%s}`, serviceID(i), hosts, upstream))
 		}
-		place, prefix, name := s.placeFields(i), numbered(s.hosting.prefix, i), fmt.Sprint("guarded-", i)
+		place, prefix, name := s.placeFields(i), s.hosting.prefix(i), fmt.Sprint("guarded-", i)
 		routes = append(routes,
 			fmt.Sprintf(`{"id": "r%d", %s, "uris": ["%s/a/*"], "plugins": {"limit-count": {"count": %d, "time_window": 60}}}`, i, place, prefix, 100+i),
 			fmt.Sprintf(`{"id": %q, "name": %q, "desc": "new", %s, "uris": ["%s/b/*"], "plugins": {"ip-restriction": {"whitelist": ["10.0.%d.%d"]}}}`,
