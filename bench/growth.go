@@ -112,7 +112,7 @@ func (r *runner) measureShape(ctx context.Context, shape groupShape, ops []opera
 	for _, op := range ops {
 		warmUps, samples := 1, min(r.size(r.samples, min(r.samples, 2)), minRoutes/2-2) // the first run builds the indexes
 		if op.needsAll(shape) {
-			warmUps, samples = 0, (samples+2)/3
+			warmUps, samples = 0, max(samples/3, 1)
 		}
 		var used [2][]usages
 		for run := range warmUps + samples {

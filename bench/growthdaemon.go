@@ -10,9 +10,8 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/musterhq/muster/cmd/muster/cli"
 	"github.com/musterhq/muster/internal/sleep"
@@ -54,21 +53,20 @@ func daemonProcess(ctx context.Context, args []string) error {
 	}
 	defer stop()
 	ctx, cancel := context.WithCancel(ctx)
-	var command errgroup.Group
-	command.Go(func() error {
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	running.Go(func() {
 		env := cli.OSEnv()
 		env.Stdin, env.Stdout = strings.NewReader(""), os.Stderr
 		if code := cli.Run(ctx, args, env); code != 0 {
 			os.Exit(code) // the read of standard input cannot be interrupted
 		}
-		return nil
 	})
-	err = answer(func(request) (reply, error) {
+	return answer(func(request) (reply, error) {
 		used := ownUsage()
 		return reply{Count: int64(used[allocations]), Bytes: int64(used[allocatedBytes])}, nil
 	})
-	cancel()
-	return errors.Join(err, command.Wait())
 }
 
 func (d *daemon) stop() {
