@@ -239,7 +239,7 @@ func wholeOperations() []operation {
 func repeated(text string, n int, separator string) string {
 	copies := make([]string, n)
 	for i := range copies {
-		copies[i] = numbered(text, i)
+		copies[i] = withNumber(text, i)
 	}
 	return strings.Join(copies, separator)
 }
@@ -252,7 +252,7 @@ func (l *lab) expand(text string) string {
 	return strings.NewReplacer(
 		"#", fmt.Sprint(l.run),
 		"$previous", fmt.Sprint(l.revision-1), "$revision", fmt.Sprint(l.revision), "$next", fmt.Sprint(l.revision+1),
-		"$place", l.shape.placeFields(0), "$hosts", ofService+ofRoute, "$prefix", prefix, "$url", "http://"+numbered(l.shape.hosting.requestHost, 0)+prefix,
+		"$place", l.shape.placeFields(0), "$hosts", ofService+ofRoute, "$prefix", prefix, "$url", "http://"+withNumber(l.shape.hosting.requestHost, 0)+prefix,
 		"$holder", holder, "$nodes", nodes, "$token", l.token, "$file", l.filePath(), "$ssl", l.ssl,
 	).Replace(text)
 }

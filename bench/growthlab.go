@@ -359,7 +359,7 @@ func (l *lab) usages(ctx context.Context) (all usages, err error) {
 func (l *lab) muster(ctx context.Context, stdin string, args ...string) error {
 	env := map[string]string{
 		"MUSTER_ADDR": l.adminAddr, "MUSTER_API_KEY": benchKey, "XDG_CONFIG_HOME": l.dir, "TMPDIR": l.dir, "PATH": os.Getenv("PATH"),
-		"EDITOR": numbered(`sed -i 's/\(desc[a-z]*\): .*/\1: edit #/'`, l.run),
+		"EDITOR": withNumber(`sed -i 's/\(desc[a-z]*\): .*/\1: edit #/'`, l.run),
 	}
 	args = append(args, "--request-timeout", labTimeout.String())
 	var said bytes.Buffer

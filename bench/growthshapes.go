@@ -65,8 +65,8 @@ func smokeShapes() []string {
 func (s groupShape) id() string      { return s.hosting.id + "/" + string(s.grouping) }
 func (s groupShape) names() []string { return []string{s.id(), s.hosting.id, string(s.grouping)} }
 
-// numbered replaces # by a number.
-func numbered(text string, n int) string { return strings.ReplaceAll(text, "#", fmt.Sprint(n)) }
+// withNumber replaces # by a number.
+func withNumber(text string, n int) string { return strings.ReplaceAll(text, "#", fmt.Sprint(n)) }
 
 // hostsFields returns the field for the hosts of a pair, with a final comma, as its service and as its routes have it.
 // It is the service's, unless the routes of one service differ in it.
@@ -74,7 +74,7 @@ func (s groupShape) hostsFields(pair int) (ofService, ofRoute string) {
 	if s.hosting.host == "" {
 		return "", ""
 	}
-	field := fmt.Sprintf(`"hosts": [%q], `, numbered(s.hosting.host, pair))
+	field := fmt.Sprintf(`"hosts": [%q], `, withNumber(s.hosting.host, pair))
 	if s.grouping == largeService && strings.Contains(s.hosting.host, "#") {
 		return "", field
 	}
@@ -117,7 +117,7 @@ func (s groupShape) file(size int) string {
 				resource.GeneratedID(name), name, place, prefix, i/256%256, i%256))
 		if i%10 == 0 {
 			upstreams = append(upstreams, fmt.Sprintf(`{"id": "u%d", %s}`, i, nodes))
-			consumers = append(consumers, numbered(`{"username": "c#", "plugins": {"key-auth": {"key": "key-#"}}}`, i))
+			consumers = append(consumers, withNumber(`{"username": "c#", "plugins": {"key-auth": {"key": "key-#"}}}`, i))
 		}
 	}
 	lines := func(objects []string) string { return "[\n" + strings.Join(objects, ",\n") + "\n]" }
