@@ -147,7 +147,7 @@ func TestNext_DetailsCostTheSameAmongManyRoutes(t *testing.T) {
 					view, changes := st.commitYAML(fmt.Sprintf(c.object, hosts, 2))
 					return testing.AllocsPerRun(1, func() {
 						next, _, _ := compiled.Next(view, changes)
-						next.ProxylessWarnings(t.Context(), view, compile.ProxylessChanges(changes, true), true)
+						_ = next.ProxylessWarnings(t.Context(), view, compile.ProxylessChanges(changes, true), true)
 						proxyless.Next(view, changes)
 					})
 				}
