@@ -27,7 +27,7 @@ func (r *runner) input(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 	in := inputRun{r, bulkRun{muster: r.muster, dir: dir, file: filepath.Join(dir, "input.yaml")}}
 	serve, err := in.commands.server(ctx, filepath.Join(dir, "server"))
 	if err != nil {
