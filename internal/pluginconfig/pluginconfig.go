@@ -37,10 +37,11 @@ func Decode(text []byte, ignored []string, targets ...any) error {
 	if fields[strictField] == nil {
 		return nil
 	}
+	maps.DeleteFunc(fields, func(name string, _ json.RawMessage) bool { return name == strictField || slices.Contains(ignored, name) })
+	if len(targets) == 1 && decodeStrictly(fields, targets[0]) == nil {
+		return nil // a decoder for each field would take a tenth of a gateway's start
+	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		if name == strictField || slices.Contains(ignored, name) {
-			continue
-		}
 		if err := known(name, fields[name], targets); err != nil {
 			return err
 		}
@@ -50,15 +51,10 @@ func Decode(text []byte, ignored []string, targets ...any) error {
 
 // known returns an error unless a target knows a field and all fields below it.
 func known(name string, value json.RawMessage, targets []any) error {
-	one, err := json.Marshal(map[string]json.RawMessage{name: value})
-	if err != nil {
-		return err
-	}
 	path := name
 	for _, target := range targets {
-		d := json.NewDecoder(bytes.NewReader(one))
-		d.DisallowUnknownFields()
-		if err = d.Decode(target); err == nil {
+		err := decodeStrictly(map[string]json.RawMessage{name: value}, target)
+		if err == nil {
 			return nil
 		}
 		if inner := strings.Trim(strings.TrimPrefix(err.Error(), "json: unknown field "), `"`); inner != name {
@@ -66,4 +62,15 @@ func known(name string, value json.RawMessage, targets []any) error {
 		}
 	}
 	return fmt.Errorf("this release does not know the field %q; upgrade the data plane", path)
+}
+
+// decodeStrictly decodes fields into a target, which must know all of them.
+func decodeStrictly(fields map[string]json.RawMessage, target any) error {
+	text, err := json.Marshal(fields)
+	if err != nil {
+		return err
+	}
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	return d.Decode(target)
 }

@@ -19,12 +19,18 @@ func TestDecode(t *testing.T) {
 	} {
 		var first struct{ Host string }
 		var second struct{ TLS struct{ Verify bool } }
-		err := Decode(test.text, []string{"note"}, &first, &second)
-		switch {
-		case test.unknown == "" && (err != nil || first.Host != "a"):
-			t.Errorf("%s: decoded %+v, %v", name, first, err)
-		case test.unknown != "" && (err == nil || !strings.Contains(err.Error(), test.unknown)):
-			t.Errorf("%s: got %v, want an error that names %s", name, err, test.unknown)
+		var both struct {
+			Host string
+			TLS  struct{ Verify bool }
+		}
+		for host, targets := range map[*string][]any{&first.Host: {&first, &second}, &both.Host: {&both}} {
+			err := Decode(test.text, []string{"note"}, targets...)
+			switch {
+			case test.unknown == "" && (err != nil || *host != "a"):
+				t.Errorf("%s, %d targets: decoded the host %q, %v", name, len(targets), *host, err)
+			case test.unknown != "" && (err == nil || !strings.Contains(err.Error(), test.unknown)):
+				t.Errorf("%s, %d targets: got %v, want an error that names %s", name, len(targets), err, test.unknown)
+			}
 		}
 	}
 }
