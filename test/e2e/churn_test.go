@@ -16,6 +16,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/musterhq/muster/internal/plan"
 	musterv1 "github.com/musterhq/muster/proto/muster/v1"
 	"github.com/musterhq/muster/resource"
 	plugins "github.com/musterhq/muster/server/compile/plugin"
@@ -88,11 +89,22 @@ func TestChanges_UnderLoadFailNoRequest(t *testing.T) {
 	changes, restarts := churnChanges(t), 0
 	var log []string // the changes with their times, for failures
 	began, up := time.Now(), time.Now()
+	credentialsAt := revision // the last revision that changed a consumer or a credential
 	for i := range changes {
 		kind := c.kind(i)
+		change := kind.change(c, i/len(churnKinds))
+		credentials := slices.ContainsFunc(change, changesCredentials)
 		// About every seventieth change follows a restart of the server, which is stopped and
 		// killed in turns.
 		if i%70 == 35 {
+			// An Envoy may miss changes of routes or of credentials. If it misses both, its changed routes are
+			// closed for a moment (docs/reference/between-revisions.md).
+			if credentials {
+				credentialsAt = revision
+			}
+			if err := s.wait(ctx, "busy", credentialsAt, len(planes)); err != nil {
+				t.Fatalf("before change %d: %v", i, err)
+			}
 			// The embedded gateway reconnects at once after a connection of five seconds, and
 			// later after a shorter one.
 			time.Sleep(time.Until(up.Add(6 * time.Second)))
@@ -107,9 +119,12 @@ func TestChanges_UnderLoadFailNoRequest(t *testing.T) {
 			up = time.Now()
 			log = append(log, fmt.Sprintf("%v: restart", time.Since(began).Round(time.Millisecond)))
 		}
-		revision, err = s.commit(ctx, "busy", kind.change(c, i/len(churnKinds))...)
+		revision, err = s.commit(ctx, "busy", change...)
 		if err != nil {
 			t.Fatalf("change %d, %s: %v", i, kind.name, err)
+		}
+		if credentials {
+			credentialsAt = revision
 		}
 		log = append(log, fmt.Sprintf("%v: change %d, revision %d: %s", time.Since(began).Round(time.Millisecond), i, revision, kind.name))
 		// Some changes follow at once, some when all data planes have settled.
@@ -151,6 +166,11 @@ func TestChanges_UnderLoadFailNoRequest(t *testing.T) {
 			}
 		}
 	}
+}
+
+func changesCredentials(c *musterv1.Change) bool {
+	kind := plan.Key(c).Kind
+	return kind == musterv1.Kind_KIND_CONSUMER || kind == musterv1.Kind_KIND_CREDENTIAL
 }
 
 func mustLeaf(t *testing.T, name string) *pki.Leaf {
