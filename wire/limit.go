@@ -40,6 +40,11 @@ func IsLimitCount(filter, value string) bool {
 	return strings.Contains(filter, LimitFilter) && !strings.HasPrefix(value, RateCounterPrefix)
 }
 
+// CountsLocalLimits reports whether a filter after LimitWindows still takes part in counting local limits.
+func CountsLocalLimits(filter string) bool {
+	return strings.Contains(filter, "limit") && filter != LimitText
+}
+
 // Limit configures a limit-count, limit-req or limit-conn that data planes share. Where a field is the
 // user's, it has the user's name.
 type Limit struct {

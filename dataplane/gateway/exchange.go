@@ -51,6 +51,8 @@ type exchange struct {
 	buffered             bool       // the body came as a http1.BufferedBody
 	quotaShown           bool       // the response has the X-RateLimit headers of the last limit that counted the request
 
+	limits limitStage
+
 	active    []activeFilter    // the filters that are on, in order
 	routing   bool              // all of them let the request pass
 	metadata  map[string]string // that filters note for later ones, by filter and key

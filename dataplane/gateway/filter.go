@@ -77,6 +77,8 @@ type chainFilter struct {
 	name     string
 	disabled bool       // unless a route, virtual host or route configuration says otherwise
 	filter   httpFilter // nil if ECDS delivers it
+	// stage is the name of the filter that begins its stage of limits, or empty. See limitStage.
+	stage string
 }
 
 // filterIndex has the places of a chain's filters.
@@ -128,13 +130,19 @@ func (g *Gateway) newFilter(config *anypb.Any, previous httpFilter) (httpFilter,
 // newHTTPFilters compiles the HTTP filters of a connection manager.
 func (g *Gateway) newHTTPFilters(list []*hcmv3.HttpFilter, previous *filterChain) ([]chainFilter, *router, error) {
 	var out []chainFilter
+	var stage string
 	for i, hf := range list {
-		// checkSlashes does the work of the first, and rateLimitFilter that of the others.
-		if name := hf.GetName(); name == wire.SlashesFilter || strings.HasSuffix(name, wire.LimitWindows) {
+		switch name := hf.GetName(); {
+		case name == wire.SlashesFilter: // checkSlashes does its work
 			continue
+		case strings.HasSuffix(name, wire.LimitWindows): // the rateLimitFilters that follow do its work
+			stage = name
+			continue
+		case !wire.CountsLocalLimits(name):
+			stage = ""
 		}
 		if hf.GetConfigDiscovery() != nil {
-			out = append(out, chainFilter{name: hf.GetName(), disabled: hf.GetDisabled()})
+			out = append(out, chainFilter{name: hf.GetName(), disabled: hf.GetDisabled(), stage: stage})
 			continue
 		}
 		if hf.GetTypedConfig().MessageIs((*routerv3.Router)(nil)) {
@@ -154,7 +162,7 @@ func (g *Gateway) newHTTPFilters(list []*hcmv3.HttpFilter, previous *filterChain
 		if err != nil {
 			return nil, nil, fmt.Errorf("filter %q: %w", hf.GetName(), err)
 		}
-		out = append(out, chainFilter{name: hf.GetName(), disabled: hf.GetDisabled(), filter: f})
+		out = append(out, chainFilter{name: hf.GetName(), disabled: hf.GetDisabled(), filter: f, stage: stage})
 	}
 	return nil, nil, errors.New("the filter chain has no router")
 }
@@ -236,11 +244,16 @@ func (x *exchange) selectFilters() {
 		}
 	}
 	slices.Sort(places)
+	var stage string
 	for _, i := range slices.Compact(places) {
 		cf := &x.chain.filters[i]
 		per, _ := x.perFilter(cf.name)
 		if per.disabled {
 			continue
+		}
+		if cf.stage != stage {
+			stage = cf.stage
+			x.active = append(x.active, stageBorder(stage != ""))
 		}
 		f := cf.filter
 		if f == nil {
@@ -257,6 +270,9 @@ func (x *exchange) selectFilters() {
 			}
 			x.active = append(x.active, a)
 		}
+	}
+	if stage != "" {
+		x.active = append(x.active, stageBorder(false))
 	}
 }
 

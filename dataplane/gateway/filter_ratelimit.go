@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -186,27 +187,72 @@ func carryOver(old, b *bucket) *bucket {
 func (f *rateLimitFilter) begin(any) activeFilter { return &rateLimitRequest{filter: f} }
 
 type rateLimitRequest struct {
-	filter *rateLimitFilter
-	bucket *bucket // that the response's headers describe
-	window quota   // what this request has left of the bucket's fixed window; zero without one
+	filter  *rateLimitFilter
+	matched []*bucket // the lowest rate first
+	bucket  *bucket   // that the response's headers describe
+	window  quota     // what this request has left of the bucket's fixed window; zero without one
 }
 
 func (r *rateLimitRequest) request(x *exchange) *reply {
-	limits := r.filter.limits
-	if limits == nil {
-		limits = x.route.rateLimits
+	r.matched = r.filter.match(x)
+	for i, b := range r.matched {
+		if b.window == 0 {
+			continue
+		}
+		window, allowed := b.takeInWindow()
+		if i == 0 || !allowed {
+			r.bucket, r.window = b, window
+		}
+		if !allowed {
+			return r.refusal(x)
+		}
 	}
-	allowed := r.filter.take(x, limits, r)
-	if allowed {
+	if x.limits.postpone(r) {
 		return nil
 	}
+	return r.takeTokens(x)
+}
+
+// takeTokens takes a token from each token bucket that applies.
+func (r *rateLimitRequest) takeTokens(x *exchange) *reply {
+	for i, b := range r.matched {
+		if b.window > 0 {
+			continue
+		}
+		allowed := b.take()
+		if i == 0 || !allowed {
+			r.bucket, r.window = b, quota{}
+		}
+		if !allowed {
+			return r.refusal(x)
+		}
+	}
+	f := r.filter
+	if f.defaults == nil || len(r.matched) > 0 && !f.always {
+		return nil
+	}
+	allowed := f.defaults.take()
+	if !allowed || r.bucket == nil {
+		r.bucket, r.window = f.defaults, quota{}
+	}
+	if !allowed {
+		return r.refusal(x)
+	}
+	return nil
+}
+
+func (r *rateLimitRequest) refusal(x *exchange) *reply {
 	added := http.Header{}
 	r.filter.added.apply(x, added, added)
 	return &reply{status: r.filter.status, body: "local_rate_limited", reason: "local_rate_limited", flags: "RL", header: added}
 }
 
-// take takes a token from each bucket that applies, the lowest rate first.
-func (f *rateLimitFilter) take(x *exchange, limits []rateLimit, r *rateLimitRequest) bool {
+// match returns the buckets of a request's descriptors, the lowest rate first.
+func (f *rateLimitFilter) match(x *exchange) []*bucket {
+	limits := f.limits
+	if limits == nil {
+		limits = x.route.rateLimits
+	}
 	var matched []*bucket
 	for i := range limits {
 		entries, ok := limits[i].descriptor(x)
@@ -217,38 +263,8 @@ func (f *rateLimitFilter) take(x *exchange, limits []rateLimit, r *rateLimitRequ
 			matched = append(matched, b)
 		}
 	}
-	slices.SortStableFunc(matched, func(a, b *bucket) int {
-		switch {
-		case a.rate < b.rate:
-			return -1
-		case a.rate > b.rate:
-			return 1
-		}
-		return 0
-	})
-	for i, b := range matched {
-		var window quota
-		var allowed bool
-		if b.window > 0 {
-			window, allowed = b.takeInWindow()
-		} else {
-			allowed = b.take()
-		}
-		if i == 0 || !allowed {
-			r.bucket, r.window = b, window
-		}
-		if !allowed {
-			return false
-		}
-	}
-	if f.defaults == nil || len(matched) > 0 && !f.always {
-		return true
-	}
-	allowed := f.defaults.take()
-	if !allowed || r.bucket == nil {
-		r.bucket, r.window = f.defaults, quota{}
-	}
-	return allowed
+	slices.SortStableFunc(matched, func(a, b *bucket) int { return cmp.Compare(a.rate, b.rate) })
+	return matched
 }
 
 // find returns the bucket of a descriptor, nil if none is configured.

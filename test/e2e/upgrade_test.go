@@ -153,8 +153,8 @@ func TestUpgrade_BehaviourOnThePreviousGateway(t *testing.T) {
 	}
 	// The gateway's own code does what these cases show, or they have a new field.
 	newer := []string{
-		"agent_authz_keycloak", "agent_limit_count_windows", "agent_logger_credentials", "agent_proxy_cache_cookies", "agent_rewrite_dashes",
-		"agent_zipkin_zero_ids", "ntlm", "opentelemetry_invalid_headers", "proxy_protocol_peers", "slashes_merged", "slashes_rewrites",
+		"agent_authz_keycloak", "agent_limit_count_windows", "agent_logger_credentials", "agent_order_of_local_limits", "agent_proxy_cache_cookies",
+		"agent_rewrite_dashes", "agent_zipkin_zero_ids", "ntlm", "opentelemetry_invalid_headers", "proxy_protocol_peers", "slashes_merged", "slashes_rewrites",
 	}
 	cases := slices.DeleteFunc(loadCases(t), func(c *behaviour.Case) bool { return slices.Contains(newer, c.Name) })
 	runCasesAt(t, s, cases, runningFirst)

@@ -1,0 +1,40 @@
+package gateway
+
+import (
+	"net/http"
+	"slices"
+)
+
+// APISIX applies limit-count before limit-req, and an agent counts fixed windows before Envoy's token buckets. Here both kinds
+// share filters, which are in the order of their statuses and owners. So the token buckets of a stage wait for its end. A stage
+// is the filters for the local limits of global rules, or for those of consumers and routes.
+
+// limitStage is the state of a request within a stage.
+type limitStage struct {
+	open    bool
+	waiting []*rateLimitRequest
+}
+
+// postpone reports whether the end of the stage takes care of a filter's token buckets.
+func (s *limitStage) postpone(r *rateLimitRequest) bool {
+	if s.open && (r.filter.defaults != nil || slices.ContainsFunc(r.matched, func(b *bucket) bool { return b.window == 0 })) {
+		s.waiting = append(s.waiting, r)
+	}
+	return s.open
+}
+
+// stageBorder stands before, between and after the stages among the active filters. It is true if a stage follows.
+type stageBorder bool
+
+func (opens stageBorder) request(x *exchange) *reply {
+	waiting := x.limits.waiting
+	x.limits = limitStage{open: bool(opens)}
+	for _, r := range waiting {
+		if refusal := r.takeTokens(x); refusal != nil {
+			return refusal
+		}
+	}
+	return nil
+}
+
+func (stageBorder) response(*exchange, http.Header) {}
