@@ -49,9 +49,9 @@ type exchange struct {
 	expects              bool       // the client waits for `100 Continue` before it sends the body
 	chunked              bool       // the request came with Transfer-Encoding
 	buffered             bool       // the body came as a http1.BufferedBody
-	quotaShown           bool       // the response has the X-RateLimit headers of the last limit that counted the request
 
 	limits limitStage
+	quota  shownQuota
 
 	active    []activeFilter    // the filters that are on, in order
 	routing   bool              // all of them let the request pass

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"time"
 
 	routev3 "github.com/envoyproxy/go-control-plane/envoy/config/route/v3"
@@ -189,19 +188,20 @@ func (f *rateLimitFilter) begin(any) activeFilter { return &rateLimitRequest{fil
 type rateLimitRequest struct {
 	filter  *rateLimitFilter
 	matched []*bucket // the lowest rate first
-	bucket  *bucket   // that the response's headers describe
-	window  quota     // what this request has left of the bucket's fixed window; zero without one
+	// The response's headers describe one of these: the first of each kind, or the one that has refused the request.
+	bucket *bucket
+	window quota // what the request has left of a fixed window; zero without one
 }
 
 func (r *rateLimitRequest) request(x *exchange) *reply {
 	r.matched = r.filter.match(x)
-	for i, b := range r.matched {
+	for _, b := range r.matched {
 		if b.window == 0 {
 			continue
 		}
 		window, allowed := b.takeInWindow()
-		if i == 0 || !allowed {
-			r.bucket, r.window = b, window
+		if r.window.limit == 0 || !allowed {
+			r.window = window
 		}
 		if !allowed {
 			return r.refusal(x)
@@ -215,13 +215,13 @@ func (r *rateLimitRequest) request(x *exchange) *reply {
 
 // takeTokens takes a token from each token bucket that applies.
 func (r *rateLimitRequest) takeTokens(x *exchange) *reply {
-	for i, b := range r.matched {
+	for _, b := range r.matched {
 		if b.window > 0 {
 			continue
 		}
 		allowed := b.take()
-		if i == 0 || !allowed {
-			r.bucket, r.window = b, quota{}
+		if r.bucket == nil || !allowed {
+			r.bucket = b
 		}
 		if !allowed {
 			return r.refusal(x)
@@ -233,7 +233,7 @@ func (r *rateLimitRequest) takeTokens(x *exchange) *reply {
 	}
 	allowed := f.defaults.take()
 	if !allowed || r.bucket == nil {
-		r.bucket, r.window = f.defaults, quota{}
+		r.bucket = f.defaults
 	}
 	if !allowed {
 		return r.refusal(x)
@@ -290,17 +290,15 @@ func (f *rateLimitFilter) find(entries []descriptorEntry) *bucket {
 }
 
 func (r *rateLimitRequest) response(x *exchange, h http.Header) {
-	if r.bucket == nil || !r.filter.headers || x.quotaShown {
+	if !r.filter.headers {
 		return
 	}
-	x.quotaShown = true
-	left := r.window
-	if left.limit == 0 {
-		left = r.bucket.remaining()
+	if r.bucket != nil {
+		x.quota.show(h, r.bucket.remaining(), false)
 	}
-	h.Set("X-Ratelimit-Limit", strconv.Itoa(left.limit))
-	h.Set("X-Ratelimit-Remaining", strconv.Itoa(left.remaining))
-	h.Set("X-Ratelimit-Reset", strconv.Itoa(left.reset))
+	if r.window.limit > 0 {
+		x.quota.show(h, r.window, true)
+	}
 }
 
 // rateLimit is a compiled RateLimit: actions that produce one descriptor.

@@ -3,6 +3,7 @@ package gateway
 import (
 	"net/http"
 	"slices"
+	"strconv"
 )
 
 // APISIX applies limit-count before limit-req, and an agent counts fixed windows before Envoy's token buckets. Here both kinds
@@ -37,4 +38,23 @@ func (opens stageBorder) request(x *exchange) *reply {
 	return nil
 }
 
-func (stageBorder) response(*exchange, http.Header) {}
+func (stageBorder) response(x *exchange, _ http.Header) { x.quota.final = x.quota.limit > 0 }
+
+// shownQuota is what the X-RateLimit headers of a response say. They are those of the last stage that has counted the request.
+type shownQuota struct {
+	quota
+	ofWindow, final bool
+}
+
+// show offers the headers of a limit, the last filter's first. As at an agent, a fixed window takes the place of a token bucket
+// only if less remains of it.
+func (s *shownQuota) show(h http.Header, q quota, ofWindow bool) {
+	tighter := q.remaining < s.remaining || q.remaining == s.remaining && !ofWindow
+	if s.limit > 0 && (s.final || s.ofWindow == ofWindow || !tighter) {
+		return
+	}
+	s.quota, s.ofWindow = q, ofWindow
+	h.Set("X-Ratelimit-Limit", strconv.Itoa(q.limit))
+	h.Set("X-Ratelimit-Remaining", strconv.Itoa(q.remaining))
+	h.Set("X-Ratelimit-Reset", strconv.Itoa(q.reset))
+}
