@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
@@ -378,6 +379,7 @@ func (l *lab) muster(ctx context.Context, stdin string, args ...string) error {
 		}
 		return nil
 	}
+	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // a collection would charge the command for the benchmark's heap
 	before := ownUsage()
 	code := cli.Run(ctx, args, cli.Env{
 		Stdin: strings.NewReader(stdin), Stdout: &said, Stderr: &said, Now: time.Now,
