@@ -49,7 +49,7 @@ type shownQuota struct {
 // show offers the headers of a limit, the last filter's first. As at an agent, a fixed window takes the place of a token bucket
 // only if less remains of it.
 func (s *shownQuota) show(h http.Header, q quota, ofWindow bool) {
-	tighter := q.remaining < s.remaining || q.remaining == s.remaining && !ofWindow
+	tighter := q.remaining < s.remaining || (q.remaining == s.remaining && !ofWindow)
 	if s.limit > 0 && (s.final || s.ofWindow == ofWindow || !tighter) {
 		return
 	}
