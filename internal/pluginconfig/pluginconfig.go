@@ -37,7 +37,9 @@ func Decode(text []byte, ignored []string, targets ...any) error {
 	if fields[strictField] == nil {
 		return nil
 	}
-	maps.DeleteFunc(fields, func(name string, _ json.RawMessage) bool { return name == strictField || slices.Contains(ignored, name) })
+	maps.DeleteFunc(fields, func(name string, _ json.RawMessage) bool {
+		return name == strictField || slices.Contains(ignored, name)
+	})
 	if len(targets) == 1 && decodeStrictly(fields, targets[0]) == nil {
 		return nil // a decoder for each field would take a tenth of a gateway's start
 	}
