@@ -253,7 +253,7 @@ func (x *exchange) selectFilters() {
 		}
 		if cf.stage != stage {
 			stage = cf.stage
-			x.active = append(x.active, stageBorder(stage != ""))
+			x.active = append(x.active, stageBoundary(stage != ""))
 		}
 		f := cf.filter
 		if f == nil {
@@ -272,7 +272,7 @@ func (x *exchange) selectFilters() {
 		}
 	}
 	if stage != "" {
-		x.active = append(x.active, stageBorder(false))
+		x.active = append(x.active, stageBoundary(false))
 	}
 }
 

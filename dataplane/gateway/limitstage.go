@@ -24,10 +24,10 @@ func (s *limitStage) postpone(r *rateLimitRequest) bool {
 	return s.open
 }
 
-// stageBorder stands before, between and after the stages among the active filters. It is true if a stage follows.
-type stageBorder bool
+// stageBoundary stands before, between and after the stages among the active filters. It is true if a stage follows.
+type stageBoundary bool
 
-func (opens stageBorder) request(x *exchange) *reply {
+func (opens stageBoundary) request(x *exchange) *reply {
 	waiting := x.limits.waiting
 	x.limits = limitStage{open: bool(opens)}
 	for _, r := range waiting {
@@ -38,7 +38,7 @@ func (opens stageBorder) request(x *exchange) *reply {
 	return nil
 }
 
-func (stageBorder) response(x *exchange, _ http.Header) { x.quota.final = x.quota.limit > 0 }
+func (stageBoundary) response(x *exchange, _ http.Header) { x.quota.final = x.quota.limit > 0 }
 
 // shownQuota is what the X-RateLimit headers of a response say. They are those of the last stage that has counted the request.
 type shownQuota struct {
